@@ -64,7 +64,10 @@ impl MessageLookups {
 
     /// The store has answered.
     pub(super) fn on_answer(&mut self, slot: Option<&mut CacheSlot>, found: FoundMessage) {
-        let FoundMessage { id, needed, generation, loaded } = found;
+        let FoundMessage { id, needed, generation, mut loaded } = found;
+        if forgets_reactions() {
+            loaded.of_user.clear();
+        }
         if let Some(entry) = slot.and_then(|slot| slot.entry.as_mut()) {
             entry.conversation.load_message(generation, &needed, loaded);
         }
@@ -86,4 +89,10 @@ pub(super) fn needed(entry: &Entry, ask: &Ask) -> Option<Needed> {
         | Ask::Unwatch { .. }
         | Ask::Signal { .. } => None,
     }
+}
+
+/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+fn forgets_reactions() -> bool {
+    fail::fail_point!("reaction-counted-twice", |_| true);
+    false
 }

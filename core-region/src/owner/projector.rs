@@ -209,7 +209,8 @@ async fn project(store: Arc<dyn Store>, shard: ShardId, frames: Vec<Arc<LogFrame
     frames.last().map(|frame| frame.slot).expect("a batch has a frame")
 }
 
-/// A fail point of the simulator's mutants ranks receipts as other rows; it does nothing elsewhere.
+/// Fail points of the simulator's mutants rank receipts as other rows, and edits as if they were
+/// later than they are; they do nothing elsewhere.
 fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
     fail::fail_point!("cursor-moves-back", |_| {
         let last = frames.last().map(|frame| frame.borrow().at()).unwrap_or_default();
@@ -217,6 +218,17 @@ fn rows<F: Borrow<LogFrame>>(frames: &[F]) -> Vec<StampedRow> {
         for row in &mut rows {
             if row.read::<projection::ReadReceiptRow>().is_some() {
                 row.stamp = last;
+            }
+        }
+        rows
+    });
+    fail::fail_point!("edit-overtakes-delete", |_| {
+        let mut rows = projection::project_all(frames);
+        for row in &mut rows {
+            let read = row.read::<projection::MessageRow>();
+            let message = read.as_ref().and_then(|change| change.event.message());
+            if message.is_some_and(|message| message.revision.is_some() && !message.is_deleted()) {
+                row.stamp.slot.0 += 100;
             }
         }
         rows

@@ -7,6 +7,9 @@
 //! Prints the bytes per change and edge that wants it, and how late the edges hear. Counted is what
 //! travels between machines: frames with their length, and for every write one packet of QUIC.
 //! Streams are written as the edges do it: at once, then not again before their pace.
+//!
+//! The control hears the same changes in the same run, without hubs: each edge tells each other one
+//! that wants them, at the same pace, in the same frames.
 
 #![allow(clippy::unwrap_used, reason = "a measurement that meets an error shall fail")]
 
@@ -66,6 +69,62 @@ struct Counted {
     late_ms: Vec<u64>,
 }
 
+impl Counted {
+    /// One write: its frames in one packet, or in as many as they need.
+    fn write(&mut self, frames_bytes: usize) {
+        let packets = frames_bytes.div_ceil(1_200);
+        self.bytes += frames_bytes + packets * PACKET_BYTES;
+        self.packets += packets;
+    }
+
+    fn print(mut self, name: &str, changes: usize) {
+        self.late_ms.sort_unstable();
+        let (heard, bytes) = (self.late_ms.len(), self.bytes as f64);
+        let at = |share: f64| self.late_ms[((heard - 1) as f64 * share) as usize];
+        println!("{name}: each change heard by {:.1} edges", heard as f64 / changes as f64);
+        println!("  {:.1} bytes a change and edge, {} packets", bytes / heard as f64, self.packets);
+        println!("  heard after {} ms (p50), {} ms (p99)", at(0.5), at(0.99));
+    }
+}
+
+/// The control: a stream from each edge to each other one.
+#[derive(Default)]
+struct WithoutHubs {
+    watching: HashMap<TenantUser, BTreeSet<usize>>,
+    /// By the edges at both ends: changes with their times.
+    waiting: BTreeMap<(usize, usize), Vec<(u64, Presence)>>,
+    ready: HashMap<(usize, usize), u64>,
+    counted: Counted,
+}
+
+impl WithoutHubs {
+    fn tell(&mut self, from: usize, user: &TenantUser, (since_ms, how): (u64, Presence)) {
+        for to in self.watching.get(user).into_iter().flatten() {
+            self.waiting.entry((from, *to)).or_default().push((since_ms, how));
+        }
+    }
+
+    fn write(&mut self, now_ms: u64) {
+        let Self { waiting, ready, counted, .. } = self;
+        waiting.retain(|&(from, to), changes| {
+            if ready.get(&(from, to)).is_some_and(|ready| *ready > now_ms) {
+                return true;
+            }
+            ready.insert((from, to), now_ms + PACE_MS);
+            let is_near = region_of(from) == region_of(to);
+            let way_ms = if is_near { WITHIN_REGION_MS } else { BETWEEN_REGIONS_MS };
+            counted.late_ms.extend(changes.iter().map(|(since, _)| now_ms + way_ms - since));
+            if from != to {
+                // Each edge has asked about some ten thousand users, by number.
+                let users = changes.iter().map(|(since, how)| (*since as u32 % 10_000, *how));
+                let frame = FromPresenceHub::Changed { users: users.collect(), privacy: vec![] };
+                counted.write(frame.to_bytes().len() + FRAME_HEAD_BYTES);
+            }
+            false
+        });
+    }
+}
+
 struct Mesh {
     now_ms: u64,
     edges: Vec<Edge>,
@@ -80,6 +139,7 @@ struct Mesh {
     sent: u64,
     changed: HashMap<TenantUser, (u64, Presence)>,
     counted: Counted,
+    control: WithoutHubs,
 }
 
 fn region_of(edge: usize) -> usize {
@@ -133,6 +193,7 @@ impl Mesh {
             sent: 0,
             changed: HashMap::new(),
             counted: Counted::default(),
+            control: WithoutHubs::default(),
         }
     }
 
@@ -140,7 +201,6 @@ impl Mesh {
         self.ready.get(&(hub, stream(at), to_hub)).is_none_or(|ready| *ready <= self.now_ms)
     }
 
-    /// One write: its frames in one packet, or in as many as they need.
     fn send(&mut self, hub: usize, at: At, messages: Vec<(Message, usize)>) {
         let to_hub = matches!(messages.first(), Some((Message::Asked(..), _)));
         let (pace_ms, way_ms) = match at {
@@ -149,9 +209,7 @@ impl Mesh {
             At::Hub(..) => (PACE_MS, BETWEEN_REGIONS_MS),
         };
         let bytes: usize = messages.iter().map(|(_, bytes)| bytes + FRAME_HEAD_BYTES).sum();
-        let packets = bytes.div_ceil(1_200);
-        self.counted.bytes += bytes + packets * PACKET_BYTES;
-        self.counted.packets += packets;
+        self.counted.write(bytes);
         self.ready.insert((hub, stream(at), to_hub), self.now_ms + pace_ms);
         for (message, _) in messages {
             self.sent += 1;
@@ -175,7 +233,13 @@ impl Mesh {
             let (hub, at) = (region_of(edge), At::Edge(edge));
             if self.is_ready(hub, at, true) {
                 let Edge { devices, asked } = &mut self.edges[edge];
-                let mut told = devices.take_due(self.now_ms).into();
+                let due = devices.take_due(self.now_ms);
+                for (user, how, _) in &due {
+                    if let Some((since, _)) = self.changed.get(user) {
+                        self.control.tell(edge, user, (*since, *how));
+                    }
+                }
+                let mut told = due.into();
                 let tell = (!VecDeque::is_empty(&told)).then(|| devices::tell(&mut told, false));
                 let frames = tell.into_iter().chain(asked.frame()).collect();
                 self.ask(hub, at, frames);
@@ -269,6 +333,7 @@ impl Mesh {
             each_ms(self);
             self.deliver();
             self.write();
+            self.control.write(self.now_ms);
             self.now_ms += 1;
         }
     }
@@ -281,7 +346,11 @@ fn main() {
         let edge = &mut mesh.edges[n % EDGES];
         edge.devices.come(&user(n), n as u64, 0);
         edge.devices.allow(&user(n), Arc::default(), 0);
-        (0..WATCHED).for_each(|_| edge.asked.watch(user(rng.random_range(0..USERS))));
+        for _ in 0..WATCHED {
+            let watched = user(rng.random_range(0..USERS));
+            mesh.control.watching.entry(watched.clone()).or_default().insert(n % EDGES);
+            edge.asked.watch(watched);
+        }
     }
     mesh.run_until(SETTLE_MS, |_| {});
     println!("everybody came and asked: {} bytes a user", mesh.counted.bytes / USERS);
@@ -303,12 +372,7 @@ fn main() {
         }
     });
     mesh.run_until(end_ms + 2_000, |_| {});
-    let Counted { bytes, packets, mut late_ms } = mesh.counted;
-    late_ms.sort_unstable();
-    let heard = late_ms.len();
-    let at = |share: f64| late_ms[((heard - 1) as f64 * share) as usize];
-    println!("{changes} changes, each heard by {:.1} edges", heard as f64 / f64::from(changes));
-    println!("{:.1} bytes a change and edge, {packets} packets", bytes as f64 / heard as f64);
-    println!("heard after {} ms (p50), {} ms (p99)", at(0.5), at(0.99));
-    println!("a round trip between regions takes {} ms", 2 * BETWEEN_REGIONS_MS);
+    println!("{changes} changes; a round trip between regions takes {} ms", 2 * BETWEEN_REGIONS_MS);
+    mesh.counted.print("with hubs", changes);
+    mesh.control.counted.print("control, each edge tells each other", changes);
 }

@@ -21,7 +21,6 @@ pub(crate) mod handle;
 mod member;
 mod pool;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -33,7 +32,7 @@ use self::handle::Event;
 use crate::context::NodeContext;
 use crate::dial;
 use crate::incarnation;
-use crate::membership::{Membership, NodeState};
+use crate::membership::Membership;
 use belief::Senses;
 pub(crate) use member::Member;
 use pool::{Pool, Refused, Scope};
@@ -216,17 +215,7 @@ impl Gossip {
 
     fn view(&self) -> Membership {
         let [region, wide] = &self.pools;
-        let mut nodes = BTreeMap::new();
-        let elsewhere = wide.members().filter(|member| member.node.region != self.ctx.node.region);
-        for member in region.members().chain(elsewhere).chain([wide.me()]) {
-            let state = NodeState {
-                draining: member.draining,
-                addr: member.addr,
-                incarnation: member.incarnation,
-            };
-            nodes.insert(member.node.clone(), state);
-        }
-        Membership { nodes }
+        Membership::of(wide.me(), region.members(), wide.members())
     }
 }
 

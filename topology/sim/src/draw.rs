@@ -17,7 +17,7 @@ use topology::world::Fence;
 use wire::{NodeId, RegionId};
 
 use crate::fault::{Fault, Planned, Ways, What};
-use crate::scenario::{Load, Scenario, with_fence, with_log_kept, with_max_rpo};
+use crate::scenario::{Load, Scenario, with_edges, with_fence, with_log_kept, with_max_rpo};
 
 /// The small world of most drawn scenarios.
 const EXPLORE: &str = include_str!("../worlds/explore.toml");
@@ -45,6 +45,10 @@ const MOVES: u64 = 0x0fe5_70fe_50fe_5e70;
 const REGION_MOVES: u64 = 0x70fe_0fe5_5e70_50fe;
 /// And of who is shut out or lies.
 const STRANGERS: u64 = 0x57a4_93e5_11a5_0b5e;
+/// of a second edge in each region,
+const EDGES: u64 = 0xed6e_2ed6_e2ed_6e2e;
+/// of what becomes of messages,
+const AMENDMENTS: u64 = 0xa3e7_d3e7_75a3_e7d3;
 /// of timed leases,
 const LEASES: u64 = 0x71ed_1ea5_e71e_d1ea;
 /// of failovers,
@@ -135,7 +139,8 @@ pub fn explored() -> Arc<World> {
 /// scene of related faults. Multi-region conversations move in one of three, single-region ones in
 /// one of four. Owners acknowledge by timed leases in one of four, an operator fails a region over
 /// in one of five, and `max_rpo` does so in one of eight. In one of three the logs are trimmed
-/// under load. All faults end before the quiet time.
+/// under load. In one of two messages are edited, deleted and reacted to. In one of five each region
+/// has two edges. All faults end before the quiet time.
 #[must_use]
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut scenario = faults_of(world, seed);
@@ -151,6 +156,11 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut rng = Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(16) ^ MOVES), world };
     if rng.inner.random_ratio(1, 3) {
         scenario.load.moves_per_s = rng.tenths(3..=25);
+    }
+    let mut rng =
+        Draws { inner: SmallRng::seed_from_u64(seed.rotate_left(12) ^ AMENDMENTS), world };
+    if rng.inner.random_ratio(1, 2) {
+        scenario.load.amendments_per_s = rng.tenths(5..=60);
     }
     if SmallRng::seed_from_u64(seed.rotate_left(48) ^ LEASES).random_ratio(1, 4) {
         scenario.world = Arc::new(with_fence(world, Fence::Lease));
@@ -186,6 +196,9 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     if rng.inner.random_ratio(1, 6) {
         scenario.faults.push(rng.stranger(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
+    }
+    if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES).random_ratio(1, 5) {
+        scenario.world = Arc::new(with_edges(&scenario.world, 2));
     }
     scenario
 }
@@ -227,6 +240,7 @@ impl Draws<'_> {
             groups: self.inner.random_range(2..=5),
             directs: self.inner.random_range(1..=3),
             edits_per_s: self.tenths(0..=15),
+            amendments_per_s: 0.0,
             reads_per_s: self.tenths(0..=10),
             moves_per_s: 0.0,
             region_moves_per_s: 0.0,

@@ -6,7 +6,7 @@ mod presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use conversation::invariants::{Checker, Count, Observed};
+use conversation::invariants::{Checker, Count, Observed, body_hash};
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId, RegionId, UserId};
 
@@ -25,6 +25,8 @@ pub struct Sent {
     /// Its sender's region.
     pub region: RegionId,
     pub client_msg_id: ClientMsgId,
+    /// Of the body as it was sent.
+    pub body_hash: u64,
     /// First handed to a client, virtual milliseconds.
     pub sent_ms: u64,
     /// First acknowledged.
@@ -134,6 +136,7 @@ impl Ledger {
             sender: sender.clone(),
             region,
             client_msg_id: id.clone(),
+            body_hash: body_hash(body),
             sent_ms: now_ms,
             acked_ms: None,
             is_refused: false,
@@ -230,18 +233,23 @@ impl Ledger {
             &format!("{} {} {}", message.message_id, message.seq, message.ver),
         );
         inner.counts.delivered += 1;
-        if !inner.sends.contains_key(&message.message_id) {
+        let Some(sent_hash) = inner.sends.get(&message.message_id).map(|sent| sent.body_hash)
+        else {
             let what = format!(
                 "{observer} was shown seq {} of {conversation}, which no client has sent",
                 message.seq
             );
             inner.broken("invented", now_ms, what);
             return;
-        }
+        };
         if message.recovered {
             inner.recovered.insert(message.message_id.clone());
         }
-        let Some(observed) = Observed::of_payload(message) else { return };
+        let Some(mut observed) = Observed::of_payload(message) else { return };
+        if message.deleted || message.edited_ts_ms.is_some() {
+            // The verdict compares what it says now with the log.
+            observed.body_hash = sent_hash;
+        }
         inner.checker.observed(observer, conversation, &observed);
         if let Some(seen) = inner.watching.get_mut(&(observer.to_owned(), conversation)) {
             *seen = (message.epoch, message.seq).max(*seen);

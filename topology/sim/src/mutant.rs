@@ -1,7 +1,7 @@
 //! The checker, checked: the protocol with one of its steps broken on purpose.
 //!
 //! Most mutants stand between a core and its store, so that everything else is production code.
-//! Sixteen are fail points within nodes, which are compiled into test builds and with the
+//! The others are fail points within nodes, which are compiled into test builds and with the
 //! feature `mutants`.
 
 use std::collections::BTreeMap;
@@ -71,6 +71,10 @@ pub enum Mutant {
     GhostsStay,
     /// A region answers a page from whatever rows it has.
     ShowsWhatIsHere,
+    /// The row of an edit hides that of a deletion soon after it.
+    EditOvertakesDelete,
+    /// A new owner does not know who has reacted to a message.
+    ReactionCountedTwice,
 }
 
 /// At least one of this many seeds, counted from 1, catches each mutant.
@@ -97,6 +101,8 @@ impl Mutant {
             Self::CursorMovesBack => Some("cursor-moves-back"),
             Self::GhostsStay => Some("ghosts-stay"),
             Self::ShowsWhatIsHere => Some("shows-what-is-here"),
+            Self::EditOvertakesDelete => Some("edit-overtakes-delete"),
+            Self::ReactionCountedTwice => Some("reaction-counted-twice"),
             _ => None,
         }
     }

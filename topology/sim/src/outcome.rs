@@ -186,6 +186,8 @@ pub struct Counts {
     pub edits: u64,
     /// Groups renamed.
     pub agreed: u64,
+    /// Messages edited, deleted and reacted to.
+    pub amended: u64,
     /// Pages of history read.
     pub reads: u64,
     /// Messages shown to clients.

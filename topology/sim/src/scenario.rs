@@ -82,6 +82,8 @@ pub struct Load {
     pub directs: u16,
     /// Members added to groups and removed, by all together.
     pub edits_per_s: f64,
+    /// Messages edited, deleted and reacted to, by all together.
+    pub amendments_per_s: f64,
     /// Pages of history read, by all together.
     pub reads_per_s: f64,
     /// Moves of multi-region conversations, by all operators together.
@@ -120,6 +122,7 @@ impl Default for Load {
             groups: 6,
             directs: 3,
             edits_per_s: 0.5,
+            amendments_per_s: 0.5,
             reads_per_s: 0.5,
             moves_per_s: 0.0,
             region_moves_per_s: 0.0,

@@ -5,6 +5,7 @@
 //! zone rests outside it, no task has panicked, nothing grew without bound.
 
 mod agreements;
+mod amendments;
 pub mod durable;
 pub mod figures;
 

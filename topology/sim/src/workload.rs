@@ -8,9 +8,11 @@
 //! | [`writer`] | a writer with the SDK: sends, retries, flaps, changes edges |
 //! | [`watcher`] | a watcher without the SDK, which detects an edge's mistakes |
 //! | [`operations`] | changes members, reads history |
+//! | [`amendments`] | edits, deletes and reacts to messages |
 //! | [`agreements`] | renames groups, pins messages |
 
 pub mod agreements;
+pub mod amendments;
 pub mod operations;
 pub mod population;
 pub mod setup;

@@ -36,6 +36,11 @@ fn every_broken_step_is_noticed() {
     );
 }
 
+fn explored(scenario: &str) -> Scenario {
+    let world = |_: &str| Ok(World::clone(&draw::explored()));
+    Scenario::parse(scenario, &world).unwrap()
+}
+
 fn caught(mutant: Mutant) -> Option<String> {
     let scenario_of = move |seed| {
         let scenario = match mutant {
@@ -49,9 +54,11 @@ fn caught(mutant: Mutant) -> Option<String> {
                     |_: &str| Ok(with_log_kept(&draw::explored(), Duration::from_millis(300)));
                 Scenario::parse(include_str!("slow-rows.toml"), &world).unwrap()
             }
-            Mutant::CursorMovesBack => {
-                let world = |_: &str| Ok(World::clone(&draw::explored()));
-                Scenario::parse(include_str!("old-pages.toml"), &world).unwrap()
+            Mutant::CursorMovesBack => explored(include_str!("old-pages.toml")),
+            Mutant::NoRewrite => explored(include_str!("torn-tails.toml")),
+            Mutant::SealNotConditional => explored(include_str!("slow-claims.toml")),
+            Mutant::EditOvertakesDelete | Mutant::ReactionCountedTwice => {
+                explored(include_str!("second-thoughts.toml"))
             }
             Mutant::GhostsStay => {
                 let world = |_: &str| Ok(with_edges(&draw::explored(), 2));

@@ -89,6 +89,8 @@ const FAILED_OVER: RangeInclusive<u64> = 2..=9;
 const EXPLORED: RangeInclusive<u64> = 1..=40;
 /// Seeds for worlds with two edges in each region, which share a feed relay.
 const RELAYED: RangeInclusive<u64> = 100..=107;
+/// These failed once: the edges of a region did not agree on which of them is the presence hub.
+const TWO_HUBS: [u64; 2] = [6, 23];
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -164,9 +166,11 @@ fn without_region_moves(mut scenario: Scenario) -> Scenario {
     scenario
 }
 
-/// As seeds were drawn before anybody was shut out or lied, and before logs were trimmed.
+/// As seeds were drawn before anybody was shut out or lied, before logs were trimmed, before messages
+/// were amended, and with one edge in each region.
 fn without_strangers(mut scenario: Scenario) -> Scenario {
-    scenario.world = Arc::new(with_log_kept(&scenario.world, LOG_KEPT));
+    scenario.world = Arc::new(with_edges(&with_log_kept(&scenario.world, LOG_KEPT), 1));
+    scenario.load.amendments_per_s = 0.0;
     let is_stranger = |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
     scenario.faults.retain(|planned| !is_stranger(&planned.fault));
     scenario
@@ -209,9 +213,12 @@ fn a_region_that_is_failed_over_loses_nothing_for_good() {
 #[test]
 fn everybody_is_seen_as_they_are_though_edges_die_and_users_wander() {
     let world = |_: &str| Ok(with_edges(&draw::explored(), 2));
-    let scenario = Scenario::parse(include_str!("two-edges.toml"), &world).unwrap();
-    for seed in 1..=3 {
-        holds(&run_of(&scenario, seed));
+    for file in [include_str!("two-edges.toml"), include_str!("cut-off-again.toml")] {
+        let scenario = Scenario::parse(file, &world).unwrap();
+        for seed in 1..=3 {
+            println!("{}, seed {seed}", scenario.name);
+            holds(&run_of(&scenario, seed));
+        }
     }
 }
 
@@ -223,6 +230,7 @@ fn the_same_drawn_seeds_as_ever_hold() {
 #[test]
 fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
+    TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
     explored_hold(RELAYED, None, two_edges);
 }
 

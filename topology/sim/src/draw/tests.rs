@@ -84,7 +84,9 @@ fn two_seeds_of_five_are_given_a_scene_and_the_others_are_as_before() {
     let staged = (0..SEEDS).filter(|seed| scene(*seed) != plain(*seed).faults).count();
     assert!((150..250).contains(&staged), "{staged} of {SEEDS}");
     for seed in 0..SEEDS {
-        let load = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..of_seed(seed).load };
+        let drawn = of_seed(seed).load;
+        let apart = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
+        let load = Load { amendments_per_s: 0.0, ..apart };
         assert_eq!(load, plain(seed).load, "seed {seed}");
     }
 }
@@ -94,6 +96,13 @@ fn in_one_seed_of_three_conversations_move() {
     let moving = (0..SEEDS).filter(|seed| of_seed(*seed).load.moves_per_s > 0.0).count();
     assert!((120..220).contains(&moving), "{moving} of {SEEDS}");
     assert!((0..SEEDS).all(|seed| plain(seed).load.moves_per_s == 0.0));
+}
+
+#[test]
+fn in_every_other_seed_messages_are_amended() {
+    let amended = (0..SEEDS).filter(|seed| of_seed(*seed).load.amendments_per_s > 0.0).count();
+    assert!((200..300).contains(&amended), "{amended} of {SEEDS}");
+    assert!((0..SEEDS).all(|seed| plain(seed).load.amendments_per_s == 0.0));
 }
 
 #[test]
@@ -149,6 +158,7 @@ fn load_is_within_bounds(load: &Load, seed: u64) {
     assert!((2..=5).contains(&load.groups), "seed {seed}");
     assert!((1..=3).contains(&load.directs), "seed {seed}");
     assert!((0.0..=1.5).contains(&load.edits_per_s), "seed {seed}");
+    assert!((0.0..=6.0).contains(&load.amendments_per_s), "seed {seed}");
     assert!((0.0..=1.0).contains(&load.reads_per_s), "seed {seed}");
     assert!((0.0..=2.5).contains(&load.moves_per_s), "seed {seed}");
     assert!((0.0..=1.5).contains(&load.region_moves_per_s), "seed {seed}");

@@ -12,6 +12,7 @@ pub(super) fn section(outcome: &Outcome) -> String {
         ("Sent again after their ack", counts.resent),
         ("Member changes", counts.edits),
         ("Groups renamed", counts.agreed),
+        ("Messages changed", counts.amended),
         ("Pages of history read", counts.reads),
         ("Messages shown", counts.delivered),
         ("Sessions that broke", counts.reconnects),

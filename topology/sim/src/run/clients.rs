@@ -10,6 +10,7 @@ use wire::RegionId;
 use super::{PRESENCE_TIMEOUT, READ_TIMEOUT, Run, SETTLE_TIMEOUT};
 use crate::observe::millis;
 use crate::workload::agreements;
+use crate::workload::amendments::amend;
 use crate::workload::operations::{Edits, Invitations, Reading};
 use crate::workload::population::Population;
 use crate::workload::setup::Created;
@@ -74,6 +75,14 @@ impl Run<'_> {
                     seed,
                 );
                 self.spawn(who.region, reads);
+            }
+            if load.amendments_per_s > 0.0 {
+                let per_s = load.amendments_per_s / readers;
+                let seed = seed.rotate_left(2);
+                self.spawn(
+                    who.region,
+                    amend(workload.clone(), who.clone(), talks.to_vec(), per_s, seed),
+                );
             }
             let guest = population.guests.iter().find(|guest| guest.tenant == who.tenant);
             let groups: Vec<_> =

@@ -199,6 +199,9 @@ fn people(text: &str, root: &DeTable<'_>, found: &mut Found) -> Load {
         groups: s.small("groups").unwrap_or(usual.groups),
         directs: s.small("directs").unwrap_or(usual.directs),
         edits_per_s: s.number("edits_per_s").map_or(usual.edits_per_s, |at| at.value),
+        amendments_per_s: s
+            .number("amendments_per_s")
+            .map_or(usual.amendments_per_s, |at| at.value),
         reads_per_s: s.number("reads_per_s").map_or(usual.reads_per_s, |at| at.value),
         moves_per_s: s.number("moves_per_s").map_or(usual.moves_per_s, |at| at.value),
         region_moves_per_s: s

@@ -29,6 +29,14 @@ pub(super) fn check(log: &[Change], renamed: &BTreeSet<u32>) -> Vec<String> {
                     pins.clone_from(&pinned.pins);
                 }
             }
+            Event::Revised(revised) if revised.pins.is_some() => {
+                pins.retain(|pin| *pin != revised.message.seq);
+                if revised.pins.as_ref() != Some(&pins) {
+                    let (id, ver, now) = (change.conversation, change.ver, &revised.pins);
+                    wrong.push(format!("{id} at ver {ver} pins {now:?}, not {pins:?}"));
+                    pins = revised.pins.clone().unwrap_or_default();
+                }
+            }
             _ => {}
         }
     }

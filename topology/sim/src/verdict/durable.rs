@@ -12,7 +12,7 @@ use topology::World;
 use wire::change::Change;
 use wire::{ConversationId, Durability, ShardId};
 
-use super::Logs;
+use super::{Logs, amendments};
 
 /// Rows of one shard that are read at once.
 const ROWS_AT_ONCE: usize = 4_096;
@@ -86,11 +86,13 @@ pub(super) fn check(
         }
     }
     for (id, projected) in logs {
-        let mut told = told.remove(id).unwrap_or_default();
+        let mut told: Vec<Change> =
+            told.remove(id).unwrap_or_default().into_iter().cloned().collect();
         // It may have been in several shards.
         told.sort_by_key(|change| change.ver);
-        let differs =
-            told.iter().copied().zip(projected).find(|(told, projected)| told != projected);
+        broken.extend(amendments::check(&told).map(|what| ("amended", what)));
+        let told = amendments::as_read(told);
+        let differs = told.iter().zip(projected).find(|(told, projected)| told != projected);
         if let Some((told, projected)) = differs {
             let what = format!(
                 "the log says ver {} of {id} at epoch {}, the projections ver {} at epoch {}, and not the same",

@@ -88,6 +88,14 @@ pub const KEYS: &[Key] = &[
     number("load", "directs", "3", (0.0, 200.0), "conversations of two").optional(),
     number("load", "edits_per_s", "0.5", (0.0, 100.0), "members added to groups and removed")
         .optional(),
+    number(
+        "load",
+        "amendments_per_s",
+        "0.5",
+        (0.0, 100.0),
+        "messages edited, deleted and reacted to",
+    )
+    .optional(),
     number("load", "reads_per_s", "0.5", (0.0, 100.0), "pages of history read").optional(),
     number("load", "moves_per_s", "1.5", (0.0, 100.0), "moves of multi-region conversations")
         .optional(),

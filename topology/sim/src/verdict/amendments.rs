@@ -1,0 +1,64 @@
+//! Edits, deletions and reactions: whether each follows from those before, and what a log with them
+//! means to readers.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use wire::change::{Change, Event};
+use wire::message::Message;
+
+/// The first change that does not follow from those before: of a message that was deleted, or with a
+/// wrong number of reactions.
+pub(super) fn check(log: &[Change]) -> Option<String> {
+    let mut deleted = BTreeSet::new();
+    let mut reactors: BTreeMap<_, BTreeSet<_>> = BTreeMap::new();
+    for change in log {
+        let at = || format!("{} at ver {}", change.conversation, change.ver);
+        let seq = match &change.event {
+            Event::Revised(revised) => revised.message.seq,
+            Event::Reacted(reacted) => reacted.seq,
+            _ => continue,
+        };
+        if deleted.contains(&seq) {
+            return Some(format!("{} changes seq {seq}, which was deleted", at()));
+        }
+        match &change.event {
+            Event::Revised(revised) if revised.message.is_deleted() => {
+                deleted.insert(seq);
+            }
+            Event::Reacted(reacted) => {
+                let by = reactors.entry((seq, &reacted.emoji)).or_default();
+                let is_news =
+                    if reacted.active { by.insert(&reacted.by) } else { by.remove(&reacted.by) };
+                if !is_news || by.len() != reacted.count as usize {
+                    let (count, right) = (reacted.count, by.len());
+                    return Some(format!(
+                        "{} counts {count} reactions to seq {seq}, not {right}",
+                        at()
+                    ));
+                }
+            }
+            _ => {}
+        }
+    }
+    None
+}
+
+/// The log as readers see it: every message says what it says since its last revision.
+pub(super) fn as_read(mut log: Vec<Change>) -> Vec<Change> {
+    let mut now: BTreeMap<u64, Message> = BTreeMap::new();
+    for change in log.iter_mut().rev() {
+        match &mut change.event {
+            Event::Revised(revised) => {
+                let message = &mut revised.message;
+                message.draft = now.entry(message.seq).or_insert(message.clone()).draft.clone();
+            }
+            Event::Message(message) => {
+                if let Some(now) = now.remove(&message.seq) {
+                    *message = now;
+                }
+            }
+            _ => {}
+        }
+    }
+    log
+}

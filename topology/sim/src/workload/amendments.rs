@@ -1,0 +1,63 @@
+//! Members edit, delete and react to messages. Changes of one message meet: a deletion comes with an
+//! edit, and most reactions fall on the newest messages.
+
+use std::sync::Arc;
+use std::sync::atomic::AtomicUsize;
+
+use client::Http;
+use rand::rngs::SmallRng;
+use rand::seq::IndexedRandom as _;
+use rand::{Rng as _, SeedableRng as _};
+use tokio::time::sleep;
+use wire::ClientMsgId;
+use wire::client::http::EditMessage;
+
+use super::operations::pause;
+use super::population::Resident;
+use super::{Phase, Talk, Workload, marker};
+
+/// Changes fall on so many of the newest messages.
+const NEWEST: u16 = 6;
+const REACTIONS: [&str; 2] = ["+1", "-1"];
+
+/// Changes random messages. Only what the log has of it is judged, so a refusal is no error.
+pub async fn amend(workload: Workload, who: Resident, talks: Vec<Talk>, per_s: f64, seed: u64) {
+    let mut rng = SmallRng::seed_from_u64(seed);
+    let turn = Arc::new(AtomicUsize::new(0));
+    let http = Http::new(&workload.options(&who.tenant, &who.user, &turn, rng.random()));
+    let mine: Vec<Talk> =
+        talks.into_iter().filter(|talk| talk.members.contains(&who.user)).collect();
+    let marker = marker(&workload.world, &who.tenant);
+    let mut named = 0;
+    workload.wait_for(Phase::Load).await;
+    while *workload.phase.borrow() == Phase::Load {
+        sleep(pause(per_s, &mut rng)).await;
+        let Some(id) = mine.choose(&mut rng).map(|talk| talk.id) else { return };
+        let Ok(page) = http.history(id, None, None, NEWEST).await else { continue };
+        let Some(message) = page.messages.choose(&mut rng) else { continue };
+        let mut name = |what: &str| {
+            named += 1;
+            format!("{what}-{named}")
+        };
+        let (seq, is_own) = (message.seq, message.sender == who.user.as_str());
+        let done = if is_own && rng.random_bool(0.7) {
+            let body = format!("{marker} {} thinks again", who.user);
+            let (client_msg_id, mentions) = (name("edit"), Vec::new());
+            let edit = EditMessage { client_msg_id, body, mentions, meta: None };
+            let deletion = ClientMsgId::new(name("deletion")).expect("a short plain name");
+            if rng.random_bool(0.5) {
+                http.edit(id, seq, &edit).await
+            } else {
+                let both = tokio::join!(http.edit(id, seq, &edit), http.delete(id, seq, &deletion));
+                both.1
+            }
+        } else {
+            let emoji = REACTIONS.choose(&mut rng).expect("there are two");
+            http.react(id, seq, emoji, rng.random_bool(0.8)).await
+        };
+        match done {
+            Ok(_) => workload.ledger.count(|counts| counts.amended += 1),
+            Err(error) => tracing::debug!(%error, "a message was not changed"),
+        }
+    }
+}
