@@ -25,6 +25,7 @@
 //! | [`commit`] | frames being filled and written |
 //! | [`projector`] | writes committed frames to the projections, behind the acks |
 //! | [`reads`] | pages from the projections |
+//! | [`shedding`] | what is left undone while requests wait long |
 //! | [`trimmer`] | drops the old part of the log |
 
 mod backlog;
@@ -44,6 +45,7 @@ pub(crate) mod reads;
 mod receipts;
 mod relocation;
 mod requests;
+mod shedding;
 mod task;
 mod trimmer;
 mod watch;

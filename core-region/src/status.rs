@@ -2,6 +2,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use conversation::overload::Work;
 use conversation::shard::Term;
 use tokio::sync::watch;
 use wire::{NodeId, ShardId, Slot};
@@ -70,6 +71,8 @@ pub struct ShardStatus {
     pub cached_bytes: usize,
     /// Requests that wait for a conversation to be read.
     pub waiting: usize,
+    /// What this core leaves undone there, because requests wait too long.
+    pub shed: &'static [Work],
     /// Lost regions whose frames are still to be salvaged, while this core serves it.
     pub forks: usize,
     /// The consumers of its log, as of the last term that this core served.
@@ -120,6 +123,7 @@ impl Progress {
             conversations: 0,
             cached_bytes: 0,
             waiting: 0,
+            shed: &[],
             forks: 0,
             consumers: Vec::new(),
         };
@@ -138,6 +142,7 @@ impl Progress {
         status.committed = term.start.0;
         status.projected = term.start.0;
         status.forks = term.forks.len();
+        status.shed = &[];
         status.consumers.clear();
     }
 
@@ -155,6 +160,10 @@ impl Progress {
         status.committed = committed.0;
         (status.conversations, status.cached_bytes) = cached;
         status.waiting = waiting;
+    }
+
+    pub(crate) fn sheds(&self, shed: &'static [Work]) {
+        self.lock().shed = shed;
     }
 
     pub(crate) fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool) {

@@ -7,6 +7,7 @@
 //! |---|---|
 //! | [`gate`] | a connection becomes a user: token, zone, limits, before the upgrade |
 //! | [`rates`] | how much a user may ask |
+//! | [`shedding`] | what is left undone while the edge is late |
 //! | [`known`] | who may be added to a conversation |
 //! | [`region`] | what the other edges of the region know of it |
 //! | [`transport`] | bytes of a client become frames, and what its outbox holds becomes bytes |
@@ -24,7 +25,7 @@
 //! the home; who owns a shard by `topology`; which session gets which change by
 //! `conversation::delivery`.
 //!
-//! [`gate`]: crate::gate [`rates`]: crate::rates [`known`]: crate::known [`region`]: crate::region [`transport`]: crate::transport [`session`]: crate::session [`route`]:
+//! [`gate`]: crate::gate [`rates`]: crate::rates [`shedding`]: crate::shedding [`known`]: crate::known [`region`]: crate::region [`transport`]: crate::transport [`session`]: crate::session [`route`]:
 //! crate::route [`delivery`]: crate::delivery [`signals`]: crate::signals [`presence`]: crate::presence [`backfill`]: crate::backfill [`memory`]: crate::memory [`api`]: crate::api
 //! [`peers`]: crate::peers
 
@@ -49,6 +50,7 @@ mod options;
 mod peers;
 mod places;
 mod shared;
+mod shedding;
 
 use std::io;
 use std::net::SocketAddr;
@@ -62,6 +64,7 @@ pub use gate::tls::{Tls, TlsError};
 pub use options::{EdgeOptions, EdgeUrls, Limits, Origins, Site};
 pub use route::LinkStatus;
 
+use conversation::overload::Work;
 use presence::Presences;
 use runtime::Tasks;
 use shared::Shared;
@@ -89,6 +92,8 @@ pub struct EdgeStatus {
     pub edges: usize,
     /// Whether it goes away.
     pub draining: bool,
+    /// What it leaves undone, because it is late with its work.
+    pub shed: &'static [Work],
     /// Its links to the owners of shards; those it has needed so far.
     pub links: Vec<LinkStatus>,
     /// Tasks that have panicked since the start.
@@ -145,6 +150,7 @@ impl Edge {
             backfills: self.shared.backfills.len(),
             edges: self.shared.region.edges(),
             draining: self.shared.is_draining(),
+            shed: self.shared.shedding.shed(),
             links: self.shared.route.status(),
             panicked: self.shared.tasks.panicked(),
         }

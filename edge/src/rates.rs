@@ -11,6 +11,7 @@ mod quotas;
 use std::collections::HashMap;
 use std::hash::Hash;
 use std::num::NonZeroU32;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::{Duration, Instant};
 
@@ -23,6 +24,7 @@ use topology::world::TenantLimits;
 use wire::command::{Actor, Refusal};
 use wire::{ErrorCode, TenantId, UserId};
 
+use crate::shedding;
 pub(crate) use devices::{Devices, device_type};
 use over_edges::{OverEdges, Taken};
 use quotas::{Quotas, as_time, many};
@@ -40,6 +42,8 @@ pub(crate) type Single = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
 pub(crate) struct Rates {
     tenants: RwLock<HashMap<TenantId, Arc<Buckets>>>,
     pub(crate) over_edges: OverEdges,
+    /// See [`Rates::set_scarce`].
+    is_scarce: AtomicBool,
 }
 
 /// The buckets of one tenant.
@@ -122,7 +126,8 @@ pub(crate) enum Asked {
 
 impl Rates {
     pub(crate) fn new(world: &World) -> Self {
-        let rates = Self { tenants: RwLock::default(), over_edges: OverEdges::default() };
+        let (tenants, over_edges) = (RwLock::default(), OverEdges::default());
+        let rates = Self { tenants, over_edges, is_scarce: AtomicBool::new(false) };
         rates.take_tenants(world);
         rates
     }
@@ -137,6 +142,12 @@ impl Rates {
             (tenant.id.clone(), buckets)
         });
         *known = buckets.collect();
+    }
+
+    /// While messages are shed, each counts as many as its user may send in a second: whoever sends
+    /// much pays for it, and everybody may say something.
+    pub(crate) fn set_scarce(&self, is_scarce: bool) {
+        self.is_scarce.store(is_scarce, Ordering::Relaxed);
     }
 
     fn of(&self, tenant: &TenantId) -> Option<Arc<Buckets>> {
@@ -159,15 +170,17 @@ impl Rates {
     ///
     /// # Errors
     /// `rate_limited`, with the time after which it would be taken: nothing is counted then.
+    /// `overloaded` for a message that would be taken if none were shed.
     pub(crate) fn take(&self, actor: &Actor, asked: Asked) -> Result<(), Refusal> {
         // A tenant that the world does not know is refused elsewhere.
         let Some(buckets) = self.of(&actor.tenant) else { return Ok(()) };
-        let user = &actor.user;
+        let (user, is_scarce) = (&actor.user, self.is_scarce.load(Ordering::Relaxed));
         let (taken, kind, what, count) = match asked {
             Asked::Send => {
                 // Whoever is refused uses up nothing of the tenant's.
                 let waits = self.over_edges.take(&actor.tenant, Some(user), SEND, 0);
-                let taken = waits.and_then(|()| one(&buckets.sends, user));
+                let price = if is_scarce { buckets.limits.sends_per_second } else { 1 };
+                let taken = waits.and_then(|()| several(&buckets.sends, user, price.into()));
                 let taken = taken.and_then(|()| match &buckets.all_sends {
                     Some(all) => all
                         .check()
@@ -186,7 +199,13 @@ impl Rates {
         };
         let taken =
             taken.and_then(|()| self.over_edges.take(&actor.tenant, Some(user), kind, count));
-        taken.map_err(|wait| refused(wait.max(RETRY_MIN), kind, what))
+        taken.map_err(|wait| {
+            let wait = wait.max(RETRY_MIN);
+            if asked == Asked::Send && is_scarce {
+                return shedding::refused(u64::try_from(wait.as_millis()).unwrap_or(u64::MAX));
+            }
+            refused(wait, kind, what)
+        })
     }
 
     /// What the region is to count for this edge. None: the tenant has no such limit any more.
@@ -276,6 +295,21 @@ mod tests {
         let wait = rates.take(&actor("ann"), Asked::Members(1_000)).unwrap_err();
         assert_eq!(wait.code, ErrorCode::RateLimited);
         assert!(wait.retry_after_ms.is_some_and(|ms| (300_000..361_000).contains(&ms)), "{wait:?}");
+    }
+
+    #[test]
+    fn while_messages_are_shed_everybody_may_send_a_few_and_nobody_many() {
+        let rates = Rates::new(&World::default_world());
+        rates.set_scarce(true);
+        for user in ["ann", "bob"] {
+            // A slow machine may have refilled some.
+            assert!((3..10).contains(&taken(&rates, user, Asked::Send, 100)));
+        }
+        let refused = rates.take(&actor("ann"), Asked::Send).unwrap_err();
+        assert_eq!(refused.code, ErrorCode::Overloaded);
+        assert!(refused.retry_after_ms.is_some_and(|ms| ms <= 1_000), "{refused:?}");
+        rates.set_scarce(false);
+        assert!(taken(&rates, "carl", Asked::Send, 60) == 60);
     }
 
     #[test]

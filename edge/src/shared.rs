@@ -28,6 +28,7 @@ use crate::route::Route;
 use crate::session::registry::Registry;
 use crate::session::state::TOKEN_WITHDRAWN;
 use crate::session::tickets::UsedTickets;
+use crate::shedding::Shedding;
 
 /// See the module.
 pub(crate) struct Shared {
@@ -64,6 +65,8 @@ pub(crate) struct Shared {
     pub(crate) places: Arc<Places<Devices>>,
     /// One permit a session over plain HTTP: it keeps the place of its connection.
     pub(crate) plain: Arc<Semaphore>,
+    /// What it leaves undone now.
+    pub(crate) shedding: Arc<Shedding>,
     /// The sessions between their upgrade and `hello`.
     pub(crate) starts: Arc<Starts>,
     /// The stream tokens that have opened a session, while they last.
@@ -124,6 +127,7 @@ impl Shared {
             dev_login,
             plain: Arc::new(Semaphore::new(limits.http_connections / 2)),
             starts: Starts::new(limits.starting, tokio::time::Instant::now()),
+            shedding: route.outboxes.shedding.clone(),
             sessions: Registry::default(),
             presences,
             sessions_begun: AtomicU64::new(0),

@@ -49,8 +49,14 @@ impl Outgoing {
         }
     }
 
-    pub(crate) fn take(&mut self, now: Instant) -> impl Iterator<Item = ToOwner> + use<> {
-        std::mem::take(&mut self.passing).into_iter().chain(self.receipts.take(now))
+    /// Those that are due. `with_receipts`: otherwise these wait, and only the last of each counts.
+    pub(crate) fn take(
+        &mut self,
+        now: Instant,
+        with_receipts: bool,
+    ) -> impl Iterator<Item = ToOwner> + use<> {
+        let receipts = if with_receipts { self.receipts.take(now) } else { Vec::new() };
+        std::mem::take(&mut self.passing).into_iter().chain(receipts)
     }
 
     /// Whether there may be something to send later, without another push.

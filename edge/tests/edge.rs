@@ -26,6 +26,8 @@ mod http2;
 mod links;
 #[path = "edge/newer.rs"]
 mod newer;
+#[path = "edge/overload.rs"]
+mod overload;
 #[path = "edge/owner.rs"]
 mod owner;
 #[path = "edge/plain.rs"]

@@ -81,14 +81,14 @@ fn shake_hands(server: &str, config: &Arc<ClientConfig>) {
 }
 
 /// Accepts, shakes hands, waits for the client to go, in one thread.
-struct Bare {
-    addr: String,
+pub(crate) struct Bare {
+    pub(crate) addr: String,
     /// Where the kernel says how much the thread has used.
-    stat: PathBuf,
+    pub(crate) stat: PathBuf,
 }
 
 impl Bare {
-    fn start(keys: &Path) -> Self {
+    pub(crate) fn start(keys: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         // A key and a certificate of the kind that the edge has.

@@ -7,6 +7,7 @@
 //! cargo bench -p hearth-stories -- idle        # memory of 5,000 idle sessions, plain and over TLS
 //! cargo bench -p hearth-stories -- memory      # what an edge gives back after a burst
 //! cargo bench -p hearth-stories -- handshakes  # TLS handshakes of an edge, against a bare accept loop
+//! cargo bench -p hearth-stories -- storm       # 5,000 clients that come together over TLS, against a bare accept loop
 //! cargo bench -p hearth-stories -- inbox       # the first page of 10, 1,000 and 10,000 conversations
 //! cargo bench -p hearth-stories -- receipts    # messages to 100 readers, without receipts and with them
 //! cargo bench -p hearth-stories -- deployed    # processes over three Cassandra datacenters, against bare statements
@@ -29,6 +30,7 @@ mod inbox;
 mod memory;
 mod people;
 mod receipts;
+mod storm;
 mod tls;
 mod wires;
 
@@ -44,6 +46,7 @@ fn main() {
         ("idle", idle::run),
         ("memory", memory::run),
         ("handshakes", handshakes::run),
+        ("storm", storm::run),
         ("inbox", inbox::run),
         ("receipts", receipts::run),
         ("deployed", deployed::run),

@@ -85,14 +85,14 @@ async fn serve(
         Ok(term) => term,
         Err(not_here) => return Over::Term(StreamEnd::NotOwner { owner: not_here.owner }),
     };
-    let attach = Input { from: outbox.clone(), ask: Ask::Attach, bytes: 0 };
+    let attach = Input::new(outbox.clone(), Ask::Attach, 0);
     if term.inputs.send(attach).await.is_err() {
         return Over::Term(StreamEnd::Stopping);
     }
     let over = read(intake, carried, outbox, receiver, &term.inputs).await;
     if matches!(over, Over::Peer) {
         // A closed term has forgotten the stream already.
-        let detach = Input { from: outbox.clone(), ask: Ask::Detach, bytes: 0 };
+        let detach = Input::new(outbox.clone(), Ask::Detach, 0);
         let _ = term.inputs.send(detach).await;
     }
     over
@@ -136,7 +136,7 @@ async fn read(
                 () = outbox.admit() => {}
             }
         }
-        let input = Input { from: outbox.clone(), ask, bytes: frame_bytes };
+        let input = Input::new(outbox.clone(), ask, frame_bytes);
         if inputs.send(input).await.is_err() {
             return Over::Term(StreamEnd::Stopping);
         }

@@ -129,11 +129,11 @@ mod tests {
         let draft = Draft::text(ClientMsgId::new("m").unwrap(), "tea?");
         let command = UserCommand::Send(draft).into();
         let ask = Ask::Command { rid, actor, conversation: conversation(), command };
-        Input { from: from.clone(), ask, bytes: 20_000 }
+        Input::new(from.clone(), ask, 20_000)
     }
 
     fn unwatch(from: &Arc<Outbox>) -> Input {
-        Input { from: from.clone(), ask: Ask::Unwatch { conversation: conversation() }, bytes: 20 }
+        Input::new(from.clone(), Ask::Unwatch { conversation: conversation() }, 20)
     }
 
     fn backlog(len: usize) -> Backlog {
@@ -185,7 +185,7 @@ mod tests {
         (1..=3).for_each(|rid| backlog.push(send(&lost, "ann", rid)));
         let signal = Signal::Receipt { read: true, seq: 1, private: false };
         let ask = Ask::Signal { actor: actor("ann"), conversation: conversation(), signal };
-        backlog.push(Input { from: lost.clone(), ask, bytes: 20 });
+        backlog.push(Input::new(lost.clone(), ask, 20));
         (11..=14).for_each(|rid| backlog.push(send(&next, "ann", rid)));
         backlog.forget(&lost);
         let asked = [None, Some(11), Some(12), Some(13), Some(14)];

@@ -106,13 +106,14 @@ impl Dispatch {
         {
             return self.redirect(entry, queued, rid, redirect);
         }
-        let QueuedRequest { input: Input { from, ask, bytes }, lookup } = queued;
-        let waits =
-            |from, ask, lookup| Err(QueuedRequest { input: Input { from, ask, bytes }, lookup });
+        let QueuedRequest { input: Input { from, ask, bytes, arrived }, lookup } = queued;
+        let waits = |from, ask, lookup| {
+            Err(QueuedRequest { input: Input { from, ask, bytes, arrived }, lookup })
+        };
         let committed = self.decider.pending.committed();
         match ask {
             ask @ (Ask::Command { .. } | Ask::Recover { .. }) => {
-                return self.change(entry, Input { from, ask, bytes }, lookup);
+                return self.change(entry, Input { from, ask, bytes, arrived }, lookup);
             }
             // Who may read, and who is shown as a member, must be committed.
             ask @ (Ask::Query { .. } | Ask::Watch { .. }) if !entry.is_membership_committed() => {
@@ -210,7 +211,7 @@ impl Dispatch {
             Ok(seen) => seen,
             Err(lookup) => return Err(QueuedRequest { input, lookup }),
         };
-        let Input { from: outbox, ask, bytes: _ } = input;
+        let Input { from: outbox, ask, .. } = input;
         match ask {
             Ask::Command { rid, actor, command, .. } => {
                 let to = ReplyTo { outbox, rid };

@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use tokio::time::Instant;
 use wire::change::Change;
 use wire::command::{Actor, Command, Query};
 use wire::signal::Signal;
@@ -17,6 +18,14 @@ pub(crate) struct Input {
     pub(crate) ask: Ask,
     /// Of the frame that it came in.
     pub(crate) bytes: usize,
+    pub(crate) arrived: Instant,
+}
+
+impl Input {
+    /// It arrives now.
+    pub(crate) fn new(from: Arc<Outbox>, ask: Ask, bytes: usize) -> Self {
+        Self { from, ask, bytes, arrived: Instant::now() }
+    }
 }
 
 /// See [`Input`]. What comes from other nodes has passed the [gate](crate::intake::gate).

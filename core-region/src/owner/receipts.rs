@@ -27,6 +27,8 @@ pub(super) struct Receipts {
     commit_at: Option<Instant>,
     /// While the announcer is in use.
     tell_at: Option<Instant>,
+    /// Nobody is told: there is more important work.
+    pub(super) are_shed: bool,
 }
 
 impl Receipts {
@@ -52,7 +54,7 @@ impl Receipts {
         }
         let now = Instant::now();
         self.commit_at.get_or_insert(now + COMMIT_INTERVAL);
-        if let Some(signalled) = signalled {
+        if let Some(signalled) = signalled.filter(|_| !self.are_shed) {
             if let Some(told) = self.announcer.announce(signalled, audience) {
                 feed.signal(told);
             }

@@ -4,6 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use conversation::moving::Offer;
+use conversation::overload::Work;
 use conversation::shard::Term;
 use conversation::shard::owner::Stopped;
 use futures_util::stream::StreamExt;
@@ -26,6 +27,7 @@ use super::dispatch::Dispatch;
 use super::moves::Moves;
 use super::relocation::{PendingOffer, Relocation};
 use super::requests::Requests;
+use super::shedding::Shedding;
 use super::trimmer::Trimmer;
 use super::{Ended, OwnerOptions, ShutdownNotice};
 use crate::consumers::runner;
@@ -44,6 +46,7 @@ const INPUTS_AT_ONCE: usize = 256;
 pub(crate) struct OwnerTask {
     inputs: mpsc::Receiver<Input>,
     backlog: Backlog,
+    shedding: Shedding,
     requests: Requests,
     dispatch: Dispatch,
     replayed: mpsc::Receiver<replay::Done>,
@@ -90,6 +93,7 @@ impl OwnerTask {
         Self {
             inputs,
             backlog: Backlog::new(&limits),
+            shedding: Shedding::new(shard),
             requests: Requests::new(cache),
             dispatch,
             replayed,
@@ -112,6 +116,10 @@ impl OwnerTask {
         let ended = loop {
             self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
             let more = !draining && self.serve_waiting();
+            if let Some(shed) = self.shedding.take_change() {
+                self.dispatch.receipts.are_shed = shed.contains(&Work::Receipts);
+                self.progress.sheds(shed);
+            }
             let wake = match self.launch(draining) {
                 Ok(wake) => wake,
                 Err(stopped) => break Ended::Fenced(stopped),
@@ -148,7 +156,13 @@ impl OwnerTask {
                     Ok(())
                 }
                 () = tokio::time::sleep_until(wake_at), if wake.is_some() => Ok(()),
-                _ = idle.tick() => { self.pipeline.read_fence_when_idle(); Ok(()) }
+                _ = idle.tick() => {
+                    self.pipeline.read_fence_when_idle();
+                    if self.backlog.is_empty() {
+                        self.shedding.idle();
+                    }
+                    Ok(())
+                }
                 () = std::future::ready(()), if more => Ok(()),
             };
             if let Err(stopped) = turn {
@@ -213,6 +227,7 @@ impl OwnerTask {
 
     /// Something came in: served at once if there is room and nobody waits for it.
     fn take(&mut self, input: Input) {
+        let Some(input) = self.shedding.pass(input) else { return };
         match input.ask {
             Ask::Attach => self.dispatch.feed.attach(input.from),
             Ask::Detach => {
@@ -245,6 +260,7 @@ impl OwnerTask {
     }
 
     fn arrive(&mut self, input: Input) {
+        self.shedding.served(&input);
         let id = match &input.ask {
             // Taken before.
             Ask::Attach | Ask::Detach => return,
@@ -280,6 +296,10 @@ impl OwnerTask {
 
     /// Passes a signal on at once, or drops it: it waits for nothing, and loads nothing.
     fn signal(&mut self, actor: Actor, conversation: ConversationId, signal: Signal) {
+        if self.shedding.sheds(Work::Typing) {
+            metrics::counter!("hearth_signals_shed_total").increment(1);
+            return;
+        }
         let Some(entry) = self.requests.cache.entry(&conversation) else { return };
         let known = &entry.conversation;
         let may = known.readable_by(&actor.tenant, &actor.user).is_ok()

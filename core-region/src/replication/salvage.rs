@@ -141,7 +141,7 @@ impl Salvager {
                 };
                 outbox.admit().await;
                 self.inputs
-                    .send(Input { from: outbox.clone(), ask, bytes: 0 })
+                    .send(Input::new(outbox.clone(), ask, 0))
                     .await
                     .map_err(|_| NotYet::Over)?;
                 open += 1;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::State;
+use conversation::overload::Work;
 use serde::Deserialize;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
 use wire::command::{Answer, Glimpse, InboxLine, InboxPlace, LastMessage, Query};
@@ -29,6 +30,7 @@ pub(crate) async fn inbox(
     State(shared): State<Arc<Shared>>,
     With { user, parameters: Page { limit, cursor } }: With<Page>,
 ) -> Result<Out<InboxResponse>, Refused> {
+    shared.shedding.admit(Work::Reads)?;
     let cursor = cursor.map(|text| text.parse()).transpose()?;
     let limit = extract::limit(limit, limits::INBOX_PAGE_DEFAULT, limits::INBOX_PAGE_MAX)?;
     let own = shared.world.user_stream_id(&user.actor.tenant, &user.actor.user);

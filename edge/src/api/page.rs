@@ -3,6 +3,7 @@
 
 use axum::body::Body;
 use axum::response::Response;
+use conversation::overload::Work;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
@@ -16,8 +17,9 @@ use crate::shared::Shared;
 /// Waits for memory for an answer of at most so many bytes.
 ///
 /// # Errors
-/// `overloaded` when there is none in time.
+/// `overloaded` when there is none in time, or pages are shed.
 pub(super) async fn hold(shared: &Shared, actor: &Actor, bytes: usize) -> Result<Held, Refused> {
+    shared.shedding.admit(Work::Reads)?;
     let pace = shared.rates.history_bytes_per_second(&actor.tenant);
     let held = shared.memory.hold(actor, bytes, pace);
     let held = tokio::time::timeout(shared.limits.page_wait, held).await.ok().flatten();

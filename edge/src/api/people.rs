@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::Json as Out;
 use axum::extract::State;
+use conversation::overload::Work;
 use conversation::people;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
@@ -148,6 +149,7 @@ async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<U
     let letter = begins.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
     let directory = shared.world.directory_id(&actor.tenant, letter);
     let directory = directory.ok_or_else(internal)?;
+    shared.shedding.admit(Work::Reads)?;
     let query = Query::People { begins, limit: PEOPLE_FOUND };
     match shared.route.query(directory, Some(actor.clone()), query).await? {
         Answer::People(users) => Ok(users),

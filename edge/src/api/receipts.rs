@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::State;
+use conversation::overload::Work;
 use serde::Deserialize;
 use wire::client::http::{DeviceReceipt, ReceiptsEntry, ReceiptsResponse};
 use wire::command::{Answer, Query};
@@ -27,6 +28,7 @@ pub(crate) async fn receipts(
     With { user, parameters: Asked { seq } }: With<Asked>,
     path: InPath,
 ) -> Result<Out<ReceiptsResponse>, Refused> {
+    shared.shedding.admit(Work::Reads)?;
     let id = path.conversation(&shared, &user)?;
     let actor = &user.actor;
     let asked = async {

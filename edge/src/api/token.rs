@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::{Request, State};
+use conversation::overload::Work;
 use runtime::clock::unix_ms;
 use wire::DeviceId;
 use wire::client::http::{StreamTokenRequest, StreamTokenResponse};
@@ -35,6 +36,7 @@ pub(crate) async fn stream_token(
     if shared.sessions.len() >= shared.limits.sessions {
         return Err(gate::overloaded());
     }
+    shared.shedding.admit(Work::Connections)?;
     let ttl_s = shared.limits.stream_token.as_secs();
     let issued = shared.verifier().issue_stream(&user.claims, device, ttl_s, unix_ms());
     let auth::StreamToken { token, expires_at_ms } =

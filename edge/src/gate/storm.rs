@@ -33,6 +33,8 @@ struct State {
     most: f64,
     /// So many may start at once, now.
     at_once: f64,
+    /// Otherwise none starts.
+    is_open: bool,
     starting: usize,
     /// Since the last look.
     started: u32,
@@ -48,6 +50,7 @@ impl Starts {
         Arc::new(Self(Mutex::new(State {
             most: most as f64,
             at_once: most as f64,
+            is_open: true,
             starting: 0,
             started: 0,
             has_refused: false,
@@ -67,7 +70,7 @@ impl Starts {
     /// How long its client is to wait before it comes again.
     pub(crate) fn begin(self: &Arc<Self>, now: Instant) -> Result<Start, Duration> {
         let mut state = self.lock();
-        if (state.starting as f64) < state.at_once {
+        if state.is_open && (state.starting as f64) < state.at_once {
             state.starting += 1;
             return Ok(Start(self.clone()));
         }
@@ -77,13 +80,16 @@ impl Starts {
         Err(slot - now)
     }
 
-    /// Several times a second: how late work is done, for a while already.
-    pub(crate) fn look(&self, late: Duration, now: Instant) {
+    /// Several times a second: how late work is done, for a while already, and whether new sessions
+    /// are taken at all.
+    pub(crate) fn look(&self, late: Duration, is_open: bool, now: Instant) {
         let mut state = self.lock();
         let passed = now.saturating_duration_since(state.looked).as_secs_f64();
         let started = f64::from(std::mem::take(&mut state.started));
         state.looked = now;
-        if std::mem::take(&mut state.has_refused) && passed > 0.0 {
+        // While none may start, the rate is not known.
+        let was_open = std::mem::replace(&mut state.is_open, is_open);
+        if std::mem::take(&mut state.has_refused) && passed > 0.0 && was_open {
             let measured = started / passed;
             state.rate = (state.rate + (measured - state.rate) * NEWEST).max(RATE_MIN);
         }
@@ -116,7 +122,7 @@ mod tests {
         let mut now = begun;
         for _ in 0..20 {
             now += TURN;
-            starts.look(LATE * 2, now);
+            starts.look(LATE * 2, true, now);
         }
         let mut held: Vec<_> = (0..128).map(|_| starts.begin(now).ok().unwrap()).collect();
         // Ten start in each turn, and more want to.
@@ -125,7 +131,7 @@ mod tests {
             held.extend((0..10).map_while(|_| starts.begin(now).ok()));
             assert!(starts.begin(now).is_err());
             now += TURN;
-            starts.look(LATE * 2, now);
+            starts.look(LATE * 2, true, now);
         }
         now += SLOT_MAX;
         let waits: Vec<_> = (0..=80).map(|_| starts.begin(now).err().unwrap()).collect();
@@ -133,9 +139,14 @@ mod tests {
         assert!((second.as_secs_f64() - 1.0).abs() < 0.2, "80 in a second start: {second:?}");
         assert!((0..10_000).all(|_| starts.begin(now).err().unwrap() <= SLOT_MAX));
         for _ in 0..40 {
-            starts.look(Duration::ZERO, now);
+            starts.look(Duration::ZERO, true, now);
         }
         held.extend((0..2_000).map_while(|_| starts.begin(now).ok()));
         assert_eq!(held.len(), 1_000, "it is not late any more");
+        held.clear();
+        starts.look(LATE * 9, false, now);
+        assert!(starts.begin(now).is_err(), "new sessions are shed");
+        starts.look(LATE * 9, true, now);
+        assert!(starts.begin(now).is_ok());
     }
 }

@@ -12,6 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
+use conversation::overload::Work;
 use mesh::{Mesh, Receiver, Sender};
 use runtime::Backoff;
 use shard_client::{OwnerView, connect};
@@ -217,7 +218,7 @@ async fn serve(
     link.interest(Interest::begin_stream);
     link.signals().begin_stream();
     let ended = tokio::select! {
-        () = write(link, sender) => Ended::Broken,
+        () = write(route, link, sender) => Ended::Broken,
         ended = read(route, link, receiver, &link.has_answered, handle) => ended,
         () = feed_relay::run(route, link, owner, placement.clone()) => Ended::Broken,
         // Only a guess: if the owner lives, it says so when it is asked again.
@@ -231,7 +232,7 @@ async fn serve(
 }
 
 /// Writes what waits, several frames at once, until the stream breaks.
-async fn write(link: &Link, mut sender: Sender) {
+async fn write(route: &Route, link: &Link, mut sender: Sender) {
     loop {
         let ((requests, refused), more) = {
             let mut requests = link.requests();
@@ -244,7 +245,9 @@ async fn write(link: &Link, mut sender: Sender) {
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));
         let knows = sender.lacks(Some(Feature::Signals)).is_none();
-        let signals: Vec<ToOwner> = link.signals().take(Instant::now()).filter(|_| knows).collect();
+        let with_receipts = !route.outboxes.shedding.sheds(Work::Receipts);
+        let signals = link.signals().take(Instant::now(), with_receipts);
+        let signals: Vec<ToOwner> = signals.filter(|_| knows).collect();
         if requests.is_empty() && watches.is_empty() && signals.is_empty() && !more {
             link.work.notified().await;
             // Requests of the same moment leave in one packet.

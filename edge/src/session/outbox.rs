@@ -118,6 +118,9 @@ impl Outbox {
         if state.closed {
             return Pushed::Closed;
         }
+        if self.account.sheds(lane) {
+            return state.events.lose(lane);
+        }
         let bound = self.within(bound);
         let pushed = self.change(&mut state, |state| state.events.push(lane, event, bound));
         let is_quiet = state.settling.holds();

@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use super::state::Session;
+use conversation::overload::Work;
 use tokio::time::Instant;
 
+use super::state::Session;
 use crate::shared::Shared;
+use crate::shedding::Delays;
 
 /// Parts that the sessions are spread over, each with its own lock.
 const PARTS: usize = 32;
@@ -17,8 +19,6 @@ const PARTS: usize = 32;
 const PARTS_PER_TURN: usize = 4;
 /// What only costs memory until it is forgotten is looked through so often.
 const TIDY_INTERVAL: Duration = Duration::from_secs(60);
-/// What is late in so many turns, one after the other, is late.
-const LATE_TURNS: usize = 4;
 const TURN: Duration = Duration::from_millis(1_000 / (PARTS / PARTS_PER_TURN) as u64);
 
 /// See the module.
@@ -66,9 +66,10 @@ impl Registry {
 
     fn tick(&self, at: usize, shared: &Shared) {
         let (now_ms, wall_ms) = (shared.now_ms(), unix_ms());
+        let tells_presence = !shared.shedding.sheds(Work::Presence);
         for session in self.part(at).values() {
             session.tick(now_ms, wall_ms, &shared.limits);
-            if session.outbox.take_lost_presence() {
+            if tells_presence && session.outbox.take_lost_presence() {
                 shared.presences.repeat(session);
             }
         }
@@ -88,15 +89,11 @@ pub(crate) async fn watch_clocks(shared: Arc<Shared>) {
     );
     every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
     let mut tidied = Instant::now();
-    // A moment in which this machine did something else is no overload.
-    let mut late = [Duration::ZERO; LATE_TURNS];
+    let mut delays = Delays::new(&shared);
     loop {
         for first in (0..PARTS).step_by(PARTS_PER_TURN) {
             let due = every.tick().await;
-            late.rotate_left(1);
-            late[0] = due.elapsed();
-            let late = late.into_iter().min().unwrap_or_default();
-            shared.starts.look(late, Instant::now());
+            delays.note(&shared, due.elapsed());
             (first..first + PARTS_PER_TURN).for_each(|at| shared.sessions.tick(at, &shared));
         }
         shared.route.tick(shared.limits.linger);

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
+use conversation::overload::Work;
 use runtime::clock::unix_ms;
 use wire::client::event::{AckPayload, PongPayload, ReceiptKind, TokenRenewedPayload};
 use wire::client::request::RequestBody;
@@ -165,6 +166,7 @@ fn typing(
     active: bool,
 ) {
     if admits_signal(shared, session, re, conversation)
+        && !shared.shedding.sheds(Work::Typing)
         && session.is_typing_news(conversation, active, shared.now_ms())
     {
         shared.route.signal(session.actor.clone(), conversation, Signal::Typing { active });

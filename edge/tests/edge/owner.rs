@@ -49,6 +49,8 @@ pub(crate) struct Homes {
     pub(crate) commands: Vec<(u64, Command)>,
     /// Questions that came.
     pub(crate) queries: Vec<Query>,
+    /// Signals that came.
+    pub(crate) signals: Vec<Signal>,
 }
 
 struct Home {
@@ -145,6 +147,7 @@ impl Owner {
                 None
             }
             ToOwner::Signal { actor, conversation, signal } => {
+                homes.signals.push(signal.clone());
                 homes.signal(&actor, conversation, signal);
                 None
             }

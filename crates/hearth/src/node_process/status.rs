@@ -1,5 +1,6 @@
 //! What operators see of a node: `/readyz` and `/status`.
 
+use conversation::overload::Work;
 use core_region::Stage;
 use node::{Readiness, clock};
 use serde::Serialize;
@@ -46,6 +47,9 @@ struct Status {
     /// Open sessions; for edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     sessions: Option<u64>,
+    /// What it leaves undone, because it is late with its work; for edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shed: Option<Vec<&'static str>>,
     /// The shards that it has asked so far; for edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     links: Option<Vec<Link>>,
@@ -76,6 +80,9 @@ struct Shard {
     committed: Option<u64>,
     /// The highest slot that it has projected.
     projected: Option<u64>,
+    /// What it leaves undone there, because requests wait too long.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shed: Vec<&'static str>,
     /// Lost regions that still hold what is to be salvaged of it.
     #[serde(skip_serializing_if = "is_zero")]
     forks: usize,
@@ -190,6 +197,7 @@ impl Process {
                 .then(|| self.shared.health.troubles()),
             replication: node.and_then(replication),
             sessions: node.and_then(Node::sessions),
+            shed: node.and_then(shed),
             links: node.and_then(|node| self.links(node)),
         };
         serde_json::json!(status)
@@ -224,6 +232,7 @@ impl Process {
             epoch: shard.epoch,
             committed: shard.committed.checked_sub(1),
             projected: shard.projected.checked_sub(1),
+            shed: names(shard.shed),
             forks: shard.forks,
         });
         Some(shards.collect())
@@ -253,6 +262,15 @@ fn certificate_ends(node: &Node) -> Option<String> {
     (days < CERTIFICATE_DAYS_MIN).then(|| {
         format!("mesh: this node's certificate ends in {days} days: `hearth admin ca renew`, then reload")
     })
+}
+
+fn shed(node: &Node) -> Option<Vec<&'static str>> {
+    let Part::Edge(edge) = &node.part else { return None };
+    Some(names(edge.status().shed))
+}
+
+fn names(shed: &[Work]) -> Vec<&'static str> {
+    shed.iter().map(|work| work.name()).collect()
 }
 
 /// A core that serves a shard does not replicate it.

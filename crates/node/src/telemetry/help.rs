@@ -40,6 +40,7 @@ pub const METRICS: &[(&str, &str)] = &[
     ),
     ("hearth_edge_connections_late_total", "Connections that a deadline has ended"),
     ("hearth_edge_connections_refused_total", "Connections that were refused, by reason"),
+    ("hearth_edge_delay_seconds", "How long work of this edge waits for its turn, at least"),
     (
         "hearth_edge_forks_total",
         "Conversations that clients were told anew, because a lost region had another history",
@@ -52,7 +53,7 @@ pub const METRICS: &[(&str, &str)] = &[
     ("hearth_edge_outbox_memory_bytes", "Memory of events that wait for sessions"),
     (
         "hearth_edge_overloaded_total",
-        "Requests that were refused, because too many waited for a shard",
+        "Requests that were refused, because too many waited for a shard or the edge was late",
     ),
     ("hearth_edge_page_memory_bytes", "Memory of pages of history that wait for their readers"),
     ("hearth_edge_page_memory_full_total", "Pages of history that were refused for want of memory"),
@@ -68,6 +69,10 @@ pub const METRICS: &[(&str, &str)] = &[
     ("hearth_edge_refused_total", "Tokens that were refused, by code"),
     ("hearth_edge_resumes_total", "Resume tickets that were used, by outcome"),
     ("hearth_edge_sessions", "Sessions of clients"),
+    (
+        "hearth_edge_shed_kinds",
+        "Kinds of work that this edge leaves undone, because it is late: 1 is typing, 6 all",
+    ),
     (
         "hearth_edge_starts_put_off_total",
         "Sessions that were told to come later, because too many came at once",
@@ -118,11 +123,15 @@ pub const METRICS: &[(&str, &str)] = &[
     ),
     (
         "hearth_requests_shed_total",
-        "Requests that the owner of a shard refused, because too many of their user waited",
+        "Requests that the owner of a shard refused, because too many waited",
     ),
     (
         "hearth_residency_refusals_total",
         "Clients that were sent away, because this edge may not serve their zone",
+    ),
+    (
+        "hearth_shard_shed_kinds",
+        "Kinds of work that the owner of a shard leaves undone, because requests wait too long",
     ),
     ("hearth_signals_shed_total", "Signals, such as typing, that were dropped under load"),
     ("hearth_store_answers", "1 while the store answers at the quorum that acknowledgements need"),

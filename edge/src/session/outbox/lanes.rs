@@ -57,14 +57,19 @@ impl Lanes {
         };
         while !self.has_room(len, bound) {
             if !self.shed(keep) {
-                self.lost_presence |= lane == Lane::Presence;
-                return if lane == Lane::Messages { Pushed::Full } else { Pushed::Shed };
+                return self.lose(lane);
             }
         }
         self.events += 1;
         self.bytes += len;
         self.queue(lane).push_back(event);
         Pushed::Queued
+    }
+
+    /// There is no room for an event.
+    pub(super) fn lose(&mut self, lane: Lane) -> Pushed {
+        self.lost_presence |= lane == Lane::Presence;
+        if lane == Lane::Messages { Pushed::Full } else { Pushed::Shed }
     }
 
     fn queue(&mut self, lane: Lane) -> &mut VecDeque<Queued> {

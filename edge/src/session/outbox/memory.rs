@@ -10,9 +10,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
+use conversation::overload::Work;
 use wire::command::Actor;
 
 use super::Queued;
+use super::lanes::Lane;
+use crate::shedding::Shedding;
 
 /// A user may have one of so many parts of what is free.
 const SHARES: usize = 16;
@@ -24,6 +27,8 @@ pub(crate) struct Memory {
     most: usize,
     used: AtomicUsize,
     users: Box<[AtomicUsize]>,
+    /// What is not to wait at all.
+    pub(crate) shedding: Arc<Shedding>,
 }
 
 /// What one session puts there, in its user's name.
@@ -43,7 +48,7 @@ impl Memory {
     /// Of so many bytes.
     pub(crate) fn new(most: usize) -> Arc<Self> {
         let users = (0..COUNTERS).map(|_| AtomicUsize::new(0)).collect();
-        Arc::new(Self { most, used: AtomicUsize::new(0), users })
+        Arc::new(Self { most, used: AtomicUsize::new(0), users, shedding: Arc::default() })
     }
 
     /// That of a user.
@@ -77,6 +82,17 @@ impl Memory {
 }
 
 impl Account {
+    /// Whether events of this lane are shed.
+    pub(super) fn sheds(&self, lane: Lane) -> bool {
+        let sheds = |work| self.memory.shedding.sheds(work);
+        match lane {
+            Lane::Messages => false,
+            Lane::Receipts => sheds(Work::Receipts),
+            Lane::Presence => sheds(Work::Presence),
+            Lane::Typing => sheds(Work::Typing),
+        }
+    }
+
     /// Whether the user has less than their share.
     pub(super) fn has_room(&self) -> bool {
         let free = self.memory.most.saturating_sub(self.memory.used());
