@@ -12,6 +12,7 @@ use mesh::Channel;
 use runtime::Backoff;
 use runtime::clock::unix_ms;
 use wire::command::Refusal;
+use wire::presence::DevicePresence;
 use wire::stream::{NodeReply, NodeRequest, Purpose};
 use wire::{ErrorCode, NodeId, NodeRole};
 
@@ -26,6 +27,9 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
 /// heartbeats of the session, and ends it by itself.
 const REPEAT: Duration = Duration::from_secs(60);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+
+/// What the device of a ticket had set, or why the ticket is refused.
+type Redeemed = Result<DevicePresence, Refusal>;
 
 /// Answers other edges for as long as the mesh runs.
 pub(crate) async fn serve(shared: Arc<Shared>) {
@@ -53,7 +57,10 @@ async fn answer(shared: Arc<Shared>, peer: NodeId, channel: Channel) {
             Ok(NodeRequest::EndSession { rid, session, user, tenant, ticket, made_ms }) => {
                 let edge = shared.node.clone();
                 let ticket = ResumeTicket { tenant, user, edge, session, number: ticket, made_ms };
-                NodeReply::Done { rid, result: end(&shared, &peer, &ticket) }
+                match end(&shared, &peer, &ticket) {
+                    Ok(device) => NodeReply::SessionEnded { rid, device },
+                    Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
+                }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {
                 let refusal = Refusal::new(ErrorCode::Forbidden, "an edge serves no shard");
@@ -72,7 +79,7 @@ async fn answer(shared: Arc<Shared>, peer: NodeId, channel: Channel) {
     }
 }
 
-fn end(shared: &Shared, peer: &NodeId, ticket: &ResumeTicket) -> Result<(), Refusal> {
+fn end(shared: &Shared, peer: &NodeId, ticket: &ResumeTicket) -> Redeemed {
     if peer.role != NodeRole::Edge {
         return Err(Refusal::new(ErrorCode::Forbidden, "only edges end sessions"));
     }
@@ -80,33 +87,33 @@ fn end(shared: &Shared, peer: &NodeId, ticket: &ResumeTicket) -> Result<(), Refu
     if age_ms.is_none_or(|age_ms| age_ms > RESUME_TTL_S * 1_000 + 2 * CLOCKS_DIFFER_MS) {
         return Err(Refusal::new(ErrorCode::ResumeInvalid, "no ticket is of that time"));
     }
-    if end_here(shared, ticket) {
-        return Ok(());
-    }
-    Err(Refusal::new(ErrorCode::ResumeInvalid, "the ticket was used before"))
+    end_here(shared, ticket)
 }
 
-/// Uses a ticket of this edge, and ends its session if that is still open. False when it was used
-/// before.
-fn end_here(shared: &Shared, ticket: &ResumeTicket) -> bool {
-    let is_first = shared.used_tickets.take(ticket);
+pub(crate) fn used_before() -> Refusal {
+    Refusal::new(ErrorCode::ResumeInvalid, "the ticket was used before")
+}
+
+/// Uses a ticket of this edge, and ends its session if that is still open.
+fn end_here(shared: &Shared, ticket: &ResumeTicket) -> Redeemed {
+    let device = shared.used_tickets.take(ticket).then(|| shared.presences.hand_over(ticket));
     let session = shared.sessions.find(ticket.session);
     if let Some(session) = session.filter(|session| session.ticket == ticket.number) {
         session.outbox.close(ELSEWHERE);
     }
-    is_first
+    device.ok_or_else(used_before)
 }
 
 /// Ends the session of a ticket at the edge that has made it, and says whether the ticket is used
 /// for the first time. None when that edge is gone, or does not answer in time; then it is told as
 /// soon as it can be.
-pub(crate) async fn end_session(shared: &Arc<Shared>, ticket: &ResumeTicket) -> Option<bool> {
+pub(crate) async fn end_session(shared: &Arc<Shared>, ticket: &ResumeTicket) -> Option<Redeemed> {
     if ticket.edge == shared.node {
         return Some(end_here(shared, ticket));
     }
     let asked = tokio::time::timeout(ANSWER_TIMEOUT, ask(shared, ticket)).await;
-    if let Ok(Some(is_first)) = asked {
-        return Some(is_first);
+    if let Ok(Some(redeemed)) = asked {
+        return Some(redeemed);
     }
     if is_alive(shared, ticket) {
         tracing::info!(edge = %ticket.edge, "the edge of a resumed session does not answer, asking again");
@@ -131,7 +138,7 @@ fn is_alive(shared: &Shared, ticket: &ResumeTicket) -> bool {
 }
 
 /// One attempt. None: no answer.
-async fn ask(shared: &Shared, ticket: &ResumeTicket) -> Option<bool> {
+async fn ask(shared: &Shared, ticket: &ResumeTicket) -> Option<Redeemed> {
     if !is_alive(shared, ticket) {
         return None;
     }
@@ -142,7 +149,8 @@ async fn ask(shared: &Shared, ticket: &ResumeTicket) -> Option<bool> {
         NodeRequest::EndSession { rid: 1, session, user, tenant, ticket: number, made_ms };
     sender.send(request.to_bytes()).await.ok()?;
     match NodeReply::from_bytes(&receiver.recv().await.ok()??) {
-        Ok(NodeReply::Done { rid: 1, result }) => Some(result.is_ok()),
+        Ok(NodeReply::SessionEnded { rid: 1, device }) => Some(Ok(device)),
+        Ok(NodeReply::Done { rid: 1, result: Err(refusal) }) => Some(Err(refusal)),
         Ok(_) | Err(_) => None,
     }
 }

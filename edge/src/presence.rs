@@ -13,12 +13,14 @@ mod audience;
 mod hub;
 mod link;
 mod place;
+mod resume;
 
-use std::collections::VecDeque;
+use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use conversation::presence::devices::{self, Told};
+use conversation::presence::ended::EndedSessions;
 use conversation::presence::{Devices, Presence, Privacy, Subscription, TenantUser};
 use mesh::{Channel, Mesh};
 use runtime::Tasks;
@@ -27,7 +29,7 @@ use tokio::sync::Notify;
 use topology::World;
 use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
-use wire::{ErrorCode, NodeId, UserId};
+use wire::{ErrorCode, NodeId, RegionId, UserId};
 
 use crate::session::outbox::Bound;
 use crate::session::state::Session;
@@ -41,6 +43,8 @@ pub(crate) struct Presences {
     work: Arc<Notify>,
     hub: Arc<HubService>,
     started: Instant,
+    world: Arc<World>,
+    region: RegionId,
 }
 
 struct State {
@@ -51,6 +55,9 @@ struct State {
     untold: VecDeque<Told>,
     /// The hub has heard of everybody who is here.
     has_told_all: bool,
+    ended: EndedSessions,
+    /// By the number of the session.
+    resuming: HashMap<u64, resume::Resuming>,
 }
 
 fn name_of(actor: &Actor) -> TenantUser {
@@ -71,10 +78,19 @@ impl Presences {
             asked: Subscription::default(),
             untold: VecDeque::new(),
             has_told_all: false,
+            ended: EndedSessions::default(),
+            resuming: HashMap::new(),
         };
         let hub = HubService::start(node.clone(), world.clone(), mesh.clone(), tasks);
         let (state, work) = (Mutex::new(state), Arc::<Notify>::default());
-        let presences = Arc::new(Self { state, work: work.clone(), hub, started: Instant::now() });
+        let presences = Arc::new(Self {
+            state,
+            work: work.clone(),
+            hub,
+            started: Instant::now(),
+            world: world.clone(),
+            region: node.region,
+        });
         let link = link::run(mesh.clone(), node.region, presences.clone(), work);
         tasks.spawn_until_stop("presence", link);
         presences
@@ -126,7 +142,11 @@ impl Presences {
     /// A device says how it wants its user to be seen.
     pub(crate) fn set(&self, session: &Session, presence: Presence) {
         let now = (self.now_ms(), unix_ms());
-        self.lock().devices.set(&name_of(&session.actor), session.number, presence, now);
+        let mut state = self.lock();
+        if let Some(said) = state.resuming.get_mut(&session.number) {
+            said.has_set_state = true;
+        }
+        state.devices.set(&name_of(&session.actor), session.number, presence, now);
         self.work.notify_one();
     }
 
@@ -162,6 +182,10 @@ impl Presences {
     /// The inverse of [`Presences::watch`].
     pub(crate) fn unwatch(&self, session: &Session, users: &[UserId]) {
         let mut state = self.lock();
+        if let Some(said) = state.resuming.get_mut(&session.number) {
+            let room = wire::limits::PRESENCE_WATCHES - said.unwatched.len();
+            said.unwatched.extend(users.iter().take(room).cloned());
+        }
         for user in users {
             if let Some(user) = state.audience.unwatch(session, user) {
                 state.asked.unwatch(&user);
@@ -174,7 +198,13 @@ impl Presences {
     pub(crate) fn end(&self, session: &Session) {
         let now = (self.now_ms(), unix_ms());
         let mut state = self.lock();
-        state.devices.leave(&name_of(&session.actor), session.number, now);
+        let user = name_of(&session.actor);
+        if let Some(device) = state.device(&user, session.number) {
+            let expires_ms = now.0 + self.kept_ms(&session.actor.tenant);
+            state.ended.keep(user.clone(), session.ticket, device, expires_ms);
+        }
+        state.resuming.remove(&session.number);
+        state.devices.leave(&user, session.number, now);
         for user in state.audience.end(session) {
             state.asked.unwatch(&user);
         }
@@ -184,7 +214,9 @@ impl Presences {
     /// About once a second.
     pub(crate) fn tick(&self) {
         let now_ms = self.now_ms();
-        self.lock().audience.tick(now_ms);
+        let mut state = self.lock();
+        state.audience.tick(now_ms);
+        state.ended.expire(now_ms);
     }
 
     /// A session was too slow for some changes, and has room again.

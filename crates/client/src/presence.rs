@@ -53,11 +53,12 @@ impl Presences {
         self.changed.notify_one();
     }
 
-    /// The edge of a new session knows nothing.
+    /// The edge of a new session knows nothing, or what a resumed session was told.
     pub(crate) fn begin_session(&self) {
         let mut wishes = self.lock();
         wishes.unsaid_choice = wishes.choice.is_some();
-        wishes.unsaid = wishes.watched.clone();
+        let Wishes { watched, unsaid, .. } = &mut *wishes;
+        unsaid.extend(watched.iter().cloned());
     }
 
     /// The next frame for the edge.
@@ -101,6 +102,7 @@ mod tests {
         wishes.begin_session();
         let all = vec![
             RequestBody::SetPresence(PresenceChoice::Away),
+            RequestBody::UnwatchPresence(vec![user("ann")]),
             RequestBody::WatchPresence(vec![user("bob")]),
         ];
         let first: Vec<RequestBody> = said();

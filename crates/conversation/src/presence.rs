@@ -13,6 +13,7 @@
 #![allow(missing_docs, reason = "only `edge` and the tests read this")]
 
 pub mod devices;
+pub mod ended;
 pub mod hub;
 pub mod subscription;
 

@@ -39,6 +39,25 @@ pub struct Privacy {
 
 crate::record!(Privacy);
 
+/// What a device has set in a session. It goes on in the session that resumes this one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct DevicePresence {
+    /// Offline: invisible.
+    pub state: Presence,
+    /// The users that it has asked for.
+    pub watches: Vec<UserId>,
+}
+
+crate::record!(DevicePresence);
+
+/// Of a device that has set nothing.
+impl Default for DevicePresence {
+    fn default() -> Self {
+        Self { state: Presence::Online, watches: Vec::new() }
+    }
+}
+
 impl Default for Presence {
     fn default() -> Self {
         Self::UNKNOWN

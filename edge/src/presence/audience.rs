@@ -75,7 +75,7 @@ impl Audience {
         users: Vec<UserId>,
         now_ms: u64,
     ) -> Result<Vec<TenantUser>, TooMany> {
-        let watched = self.asked_by(session);
+        let watched = self.asked_by(session.number);
         let new: BTreeSet<_> = users.iter().filter(|user| !watched.contains(user)).collect();
         if new.len() + watched.len() > PRESENCE_WATCHES {
             return Err(TooMany);
@@ -103,8 +103,9 @@ impl Audience {
         self.add(session, user, Watch { met: true, ..Watch::default() }, now_ms)
     }
 
-    fn asked_by(&self, session: &Session) -> BTreeSet<&UserId> {
-        let users = self.sessions.get(&session.number).into_iter().flat_map(|it| &it.users);
+    /// The users for whom the client of this session has asked.
+    pub(super) fn asked_by(&self, session: u64) -> BTreeSet<&UserId> {
+        let users = self.sessions.get(&session).into_iter().flat_map(|it| &it.users);
         users.filter(|(_, watch)| watch.asked).map(|(user, _)| user).collect()
     }
 

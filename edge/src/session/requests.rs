@@ -94,6 +94,7 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
         RequestBody::Resume { ticket, after } => {
             session.begin_requests(backfill::weight(after.len()));
             session.outbox.settle(Settling::sync);
+            shared.presences.begin_resume(session);
             let resuming = resume::resume(shared.clone(), session.clone(), id, ticket, after);
             shared.tasks.spawn_until_stop("resume", resuming);
             return Handled::Sync;

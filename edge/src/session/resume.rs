@@ -2,7 +2,7 @@
 //!
 //! Each `hello` carries a ticket. It names the edge and the session, and that edge says whether it
 //! is used for the first time, and ends the session with 4003. What the client missed is brought as
-//! for a `sync`.
+//! for a `sync`, and what the device had set goes on.
 //!
 //! An edge that is gone can say nothing, and its sessions are gone with it. The edge that is shown
 //! such a ticket then remembers it. So it is used once at each of the edges that are left.
@@ -15,6 +15,7 @@ use conversation::delivery::Settling;
 use runtime::clock::unix_ms;
 use wire::client::request::SyncAfter;
 use wire::command::Refusal;
+use wire::presence::DevicePresence;
 use wire::{ConversationId, ErrorCode};
 
 use super::frame::{self, Echo};
@@ -44,7 +45,8 @@ pub(super) async fn resume(
     after: BTreeMap<ConversationId, SyncAfter>,
 ) {
     match redeem(&shared, &session, &ticket).await {
-        Ok(()) => {
+        Ok(device) => {
+            shared.presences.end_resume(&session, device);
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "resumed").increment(1);
             if loses_interest() {
                 for conversation in after.keys() {
@@ -54,6 +56,7 @@ pub(super) async fn resume(
             backfill::request(&shared, &session, BackfillRequest::Sync { re, after });
         }
         Err(refusal) => {
+            shared.presences.end_resume(&session, DevicePresence::default());
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "refused").increment(1);
             let echo = Echo { re, ..Echo::default() };
             session.outbox.answer(frame::error(echo, refusal));
@@ -73,7 +76,11 @@ fn loses_interest() -> bool {
 }
 
 /// Uses a ticket, and ends the session that it is of.
-async fn redeem(shared: &Arc<Shared>, session: &Session, ticket: &str) -> Result<(), Refusal> {
+async fn redeem(
+    shared: &Arc<Shared>,
+    session: &Session,
+    ticket: &str,
+) -> Result<DevicePresence, Refusal> {
     let invalid = |why: String| Err(Refusal::new(ErrorCode::ResumeInvalid, why));
     let ticket = match shared.verifier().verify_resume(ticket, unix_ms()) {
         Ok(ticket) => ticket,
@@ -83,6 +90,11 @@ async fn redeem(shared: &Arc<Shared>, session: &Session, ticket: &str) -> Result
         return invalid("the ticket is another user's".to_owned());
     }
     let answer = peers::end_session(shared, &ticket).await;
-    let is_first = answer.unwrap_or_else(|| shared.used_tickets.take(&ticket));
-    if is_first { Ok(()) } else { invalid("the ticket was used before".to_owned()) }
+    answer.unwrap_or_else(|| {
+        shared
+            .used_tickets
+            .take(&ticket)
+            .then(DevicePresence::default)
+            .ok_or_else(peers::used_before)
+    })
 }

@@ -128,3 +128,32 @@ async fn a_session_outlives_its_token_when_it_is_shown_another_one_of_its_user()
     renewed.send(json!({"id": "p", "type": "ping"})).await;
     assert_eq!(renewed.next_of("pong").await["re"], "p");
 }
+
+#[tokio::test]
+async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_not() {
+    let bench = Bench::start().await;
+    let other = bench.edge_elsewhere().await;
+    let tea = bench.group("ann", &["bob"]);
+    let (mut phone, mut ticket) = open(&bench, &bench.edge, "bob").await;
+    let set = |state: &str| json!({"type": "presence.set", "payload": {"state": state}});
+    let watch = |user: &str| json!({"type": "presence.watch", "payload": {"user_ids": [user]}});
+    phone.send_together([set("invisible"), watch("ann")]).await;
+    phone.next_of("presence").await;
+    let (mut ann, _) = open(&bench, &bench.edge, "ann").await;
+    let sees = async |client: &mut Client, state: &str| {
+        while client.next_of("presence").await["payload"]["state"] != state {}
+    };
+    for (edge, state, stays_open) in [(&other.edge, "dnd", true), (&bench.edge, "away", false)] {
+        let _old = stays_open.then_some(phone);
+        let used = ticket;
+        (phone, ticket) = open(&bench, edge, "bob").await;
+        phone.send(resume(&used, tea, 1)).await;
+        ann.send(set(state)).await;
+        sees(&mut phone, state).await;
+    }
+    // A phone that had become visible would count for more than this device.
+    let (mut desk, _) = open(&bench, &bench.edge, "bob").await;
+    desk.send(set("away")).await;
+    ann.send(watch("bob")).await;
+    sees(&mut ann, "away").await;
+}

@@ -92,6 +92,20 @@ impl Devices {
         });
     }
 
+    /// How the device of a session wants to be seen.
+    #[must_use]
+    pub fn state(&self, user: &TenantUser, session: u64) -> Option<Presence> {
+        let mut sessions = self.users.get(user)?.sessions.iter();
+        sessions.find(|(known, _)| *known == session).map(|(_, state)| *state)
+    }
+
+    /// Hides a session until the next [`Devices::set`]: it resumes one that may have been invisible.
+    /// Others do not see the user go either, unless that takes longer than [`LEAVE_MS`].
+    pub fn hold(&mut self, user: &TenantUser, session: u64, now_ms: u64) {
+        let last_seen_ms = self.users.get(user).map_or(0, |known| known.last_seen_ms);
+        self.set(user, session, Presence::UNKNOWN, (now_ms + LEAVE_MS, last_seen_ms));
+    }
+
     /// A session has ended.
     pub fn leave(&mut self, user: &TenantUser, session: u64, (now_ms, unix_ms): (u64, u64)) {
         self.change(user, now_ms + LEAVE_MS, unix_ms, |user| {

@@ -4,6 +4,7 @@ use super::{UNSUPPORTED, frame};
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
 use crate::command::Refusal;
 use crate::ids::{ShardId, TenantId, UserId};
+use crate::presence::DevicePresence;
 
 /// A request of one node to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -44,6 +45,13 @@ pub enum NodeReply {
         rid: u64,
         /// Done, or why not.
         result: Result<(), Refusal>,
+    },
+    /// To [`NodeRequest::EndSession`]: the ticket was good.
+    SessionEnded {
+        /// The request's number.
+        rid: u64,
+        /// What the device had set.
+        device: DevicePresence,
     },
     /// The request was of a kind that this node does not know.
     Unsupported {
@@ -91,6 +99,7 @@ impl Numbered for NodeReply {
     fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
             Self::Done { rid, result } => pack(33, &(rid, result), out),
+            Self::SessionEnded { rid, device } => pack(131, &(rid, device), out),
             Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
@@ -101,6 +110,10 @@ impl Numbered for NodeReply {
             33 => {
                 let (rid, result) = fields.fields()?;
                 Self::Done { rid, result }
+            }
+            131 => {
+                let (rid, device) = fields.fields()?;
+                Self::SessionEnded { rid, device }
             }
             UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
             _ => return Ok(None),

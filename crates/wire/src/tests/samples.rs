@@ -554,6 +554,16 @@ pub(super) fn node_replies() -> Vec<(&'static str, NodeReply)> {
     vec![
         ("done", NodeReply::Done { rid: 5, result: Ok(()) }),
         ("refused", NodeReply::Done { rid: 5, result: Err(refusal()) }),
+        (
+            "session-ended",
+            NodeReply::SessionEnded {
+                rid: 5,
+                device: crate::presence::DevicePresence {
+                    watches: vec![user("bob")],
+                    ..Default::default()
+                },
+            },
+        ),
         ("unsupported", NodeReply::Unsupported { kind: 99 }),
         ("unknown", NodeReply::Unknown(unknown())),
     ]

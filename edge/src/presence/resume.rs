@@ -1,0 +1,77 @@
+//! What a device has set goes on in the session that [resumes](crate::session::resume) its last one.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use auth::{RESUME_TTL_S, ResumeTicket};
+use conversation::presence::TenantUser;
+use runtime::clock::unix_ms;
+use wire::presence::DevicePresence;
+use wire::{TenantId, UserId};
+
+use super::{Presences, State, name_of};
+use crate::session::state::Session;
+
+/// Nothing rests outside of its zone: an edge there bridges a change of network, and no more.
+const KEPT_IN_TRANSIT_MS: u64 = 120_000;
+
+/// What a client has said while the edge of its old session was asked. It is newer than the answer.
+#[derive(Default)]
+pub(super) struct Resuming {
+    pub(super) has_set_state: bool,
+    pub(super) unwatched: BTreeSet<UserId>,
+}
+
+impl State {
+    pub(super) fn device(&self, user: &TenantUser, session: u64) -> Option<DevicePresence> {
+        let mut state = self.devices.state(user, session)?;
+        // The device has not chosen to be held.
+        if self.resuming.get(&session).is_some_and(|said| !said.has_set_state) {
+            state = DevicePresence::default().state;
+        }
+        let watches = self.audience.asked_by(session).into_iter().cloned().collect();
+        Some(DevicePresence { state, watches })
+    }
+}
+
+impl Presences {
+    /// How long this edge remembers an ended session of a tenant.
+    pub(super) fn kept_ms(&self, tenant: &TenantId) -> u64 {
+        let zone = self.world.zone_of(tenant);
+        let is_inside = zone.is_some_and(|zone| zone.regions.contains(&self.region));
+        if is_inside { RESUME_TTL_S * 1_000 } else { KEPT_IN_TRANSIT_MS }
+    }
+
+    /// What the device of one of this edge's tickets had set, whether its session is open or not.
+    pub(crate) fn hand_over(&self, ticket: &ResumeTicket) -> DevicePresence {
+        let user = (ticket.tenant.clone(), ticket.user.clone());
+        let mut state = self.lock();
+        let ended = state.ended.take(&user, ticket.number);
+        ended.or_else(|| state.device(&user, ticket.session)).unwrap_or_default()
+    }
+
+    /// A session has shown a ticket. Nobody sees it before [`Presences::end_resume`].
+    pub(crate) fn begin_resume(&self, session: &Session) {
+        let mut state = self.lock();
+        state.resuming.insert(session.number, Resuming::default());
+        state.devices.hold(&name_of(&session.actor), session.number, self.now_ms());
+    }
+
+    /// The session goes on as this device.
+    pub(crate) fn end_resume(&self, session: &Arc<Session>, mut device: DevicePresence) {
+        let now_ms = self.now_ms();
+        let mut state = self.lock();
+        // None: the session has ended meanwhile.
+        let Some(said) = state.resuming.remove(&session.number) else { return };
+        if !said.has_set_state {
+            let user = name_of(&session.actor);
+            state.devices.set(&user, session.number, device.state, (now_ms, unix_ms()));
+        }
+        let watched = state.audience.asked_by(session.number);
+        device.watches.retain(|user| !watched.contains(user) && !said.unwatched.contains(user));
+        // When both together are too many, the newer watches stay alone.
+        let ask = state.audience.watch(session, device.watches, now_ms).unwrap_or_default();
+        ask.into_iter().for_each(|user| state.asked.watch(user));
+        self.work.notify_one();
+    }
+}
