@@ -1086,7 +1086,7 @@ components:
       examples: [cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6]
     ConversationKind:
       type: string
-      enum: [group, direct, user, people]
+      enum: [group, direct, user, people, channel]
       description: "`user` is a user's own stream, `people` a tenant's directory; neither ever shows in an inbox."
     Durability:
       type: string
@@ -1177,6 +1177,10 @@ components:
           items: &user { type: string, minLength: 1, maxLength: 128, pattern: *printable }
           maxItems: 1000
           description: Users besides the caller. May be empty.
+        kind:
+          type: [string, "null"]
+          enum: [group, channel, null]
+          description: A group (also when absent) has up to 10,000 members. A channel has up to 1,000,000, who do not see each other.
         home_region: { type: [string, "null"], description: By name. When absent, the nearest region in the tenant's zone. }
         durability:
           anyOf:
@@ -1186,6 +1190,7 @@ components:
       examples:
         - name: lighthouse keepers
           members: [bob, carol]
+          kind: group
           home_region: us-east
           durability: multi-region
     ChangeMembers:

@@ -9,6 +9,8 @@ mod agreements;
 mod amendments;
 #[path = "stories/attacks.rs"]
 mod attacks;
+#[path = "stories/channels.rs"]
+mod channels;
 #[path = "stories/chat.rs"]
 mod chat;
 #[path = "stories/crash.rs"]

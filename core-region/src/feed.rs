@@ -66,9 +66,10 @@ impl Crossings {
     fn of(&self, kind: ConversationKind) -> &metrics::Counter {
         match kind {
             ConversationKind::User => &self.user_streams,
-            ConversationKind::Group | ConversationKind::Direct | ConversationKind::People => {
-                &self.conversations
-            }
+            ConversationKind::Group
+            | ConversationKind::Channel
+            | ConversationKind::Direct
+            | ConversationKind::People => &self.conversations,
         }
     }
 }

@@ -14,6 +14,7 @@ pub(crate) mod encoder;
 pub(crate) mod recipient;
 pub(crate) mod relayed;
 mod seen;
+mod signals;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -23,16 +24,11 @@ use conversation::delivery::cursor::ChangeAt;
 use conversation::delivery::{
     Effect, Pause, Place, Progress, Question, Rejoined, StartAt, Watched,
 };
-use wire::client::event::ReceiptKind;
 use wire::command::{Answer, Delivery, Refusal};
-use wire::signal::Signalled;
 use wire::stream::ToOwner;
 use wire::{ConversationId, Epoch, UserId};
 
-use crate::session::outbox::Queued;
-use crate::session::reading::{self, Heard};
 use crate::session::state::Session;
-use crate::signals;
 use effects::{Backfill, Effects, Hole};
 use encoder::{EncodedEvent, EventEncoder};
 use recipient::{Guard, Recipient};
@@ -319,27 +315,6 @@ impl Interest {
             self.note_if_idle(&conversation);
         }
         self.leave_owner(&conversation);
-    }
-
-    /// A signal came from the owner. Live sessions get it that are to hear of it, as far as they have
-    /// room.
-    pub(crate) fn signal(&mut self, signalled: &Signalled, effects: &Effects) {
-        let Some(entry) = self.conversations.get(&signalled.conversation) else { return };
-        let Some((lane, frame)) = signals::encode(signalled) else { return };
-        let mut delivered = None;
-        for Recipient { session, .. } in entry.watched.live() {
-            let frame = match reading::hears(session, signalled) {
-                Heard::Nothing => continue,
-                Heard::All => frame.clone(),
-                Heard::Delivered(seq) => delivered
-                    .get_or_insert_with(|| {
-                        signals::encode_receipt(signalled, ReceiptKind::Delivered, seq)
-                    })
-                    .clone(),
-            };
-            let queued = Queued { conversation: Some(signalled.conversation), seq: 0, frame };
-            session.outbox.push_to(lane, queued, effects.bound);
-        }
     }
 
     /// The question for a hole was answered, with changes or with a failure.

@@ -153,7 +153,12 @@ impl Route {
 
     /// Does what a delivery has left to do. Call it without holding any lock.
     pub(crate) fn apply(self: &Arc<Self>, effects: Effects) {
-        let Effects { backfills, joins, holes, meetings, settings, bound: _ } = effects;
+        let Effects { backfills, joins, holes, meetings, settings, own_signals, bound } = effects;
+        for (tenant, signalled) in own_signals {
+            if let Some(own) = self.world.user_stream_id(&tenant, &signalled.user) {
+                self.interest(&own, |interest| interest.signal_to(&own, &signalled, bound));
+            }
+        }
         for session in settings {
             self.read_settings(&session, None);
         }

@@ -161,6 +161,7 @@ impl Load {
                 .flat_map(|from| (0..pace.writers).map(move |n| writer(home, from, n)));
             let request = CreateGroup {
                 name: format!("room {home}"),
+                kind: None,
                 members: writers.map(|user| user.to_string()).collect(),
                 home_region: Some(REGIONS[home - 1].to_owned()),
                 durability: Some(pace.durability),

@@ -234,7 +234,7 @@ fn user_names(
         | UserCommand::Leave
         | UserCommand::Invite { .. }
         | UserCommand::Join { .. }
-        | UserCommand::RevokeInvites { .. } => id.kind == ConversationKind::Group,
+        | UserCommand::RevokeInvites { .. } => id.kind.has_roles(),
         UserCommand::OpenDirect { with } => {
             world.direct_id(&actor.tenant, &actor.user, with) == Some(*id)
         }

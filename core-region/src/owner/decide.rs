@@ -10,7 +10,7 @@ use conversation::shard::Starts;
 use topology::World;
 use wire::change::{Change, Recorded};
 use wire::command::{Actor, Answer, Command, MeshCommand, Refusal};
-use wire::{ConversationKind, Epoch, ErrorCode, Position, RegionId, ShardId};
+use wire::{ConversationKind, Epoch, ErrorCode, Position, RegionId, ShardId, UserId};
 
 use super::commit::batch::{Pending, PendingReply};
 use super::entry::Entry;
@@ -77,7 +77,7 @@ impl Decider {
                 tenant.and_then(|it| it.edit_window_s).map(|seconds| u64::from(seconds) * 1_000);
             let context = DecisionContext { edit_window_ms, ..self.context() };
             let decision = entry.conversation.decide(context, actor, command, seen);
-            self.outcome(entry, decision)
+            self.outcome(entry, decision, Some(&actor.user))
         };
         self.reply(entry, to, outcome);
     }
@@ -106,18 +106,25 @@ impl Decider {
         self.pending.reply_after(entry.touched, PendingReply { to: outbox, rid, outcome });
     }
 
-    pub(super) fn outcome(&mut self, entry: &mut Entry, decision: Decision) -> Outcome {
-        match decision {
-            Decision::Commit(changes) => Ok(self.apply(entry, changes)),
-            Decision::Already(decided) => Ok(entry.conversation.answer(decided, self.region)),
-            Decision::Refuse(refusal) => Err(refusal),
+    /// Carries out a decision. `to`: the user who gets the answer; none for a node.
+    pub(super) fn outcome(
+        &mut self,
+        entry: &mut Entry,
+        decision: Decision,
+        to: Option<&UserId>,
+    ) -> Outcome {
+        let decided = match decision {
+            Decision::Commit(changes) => self.apply(entry, changes),
+            Decision::Already(decided) => decided,
+            Decision::Refuse(refusal) => return Err(refusal),
             // Both are seen to before anything is decided.
-            Decision::Moved(_) | Decision::NeedsReload => Err(not_yet()),
-        }
+            Decision::Moved(_) | Decision::NeedsReload => return Err(not_yet()),
+        };
+        Ok(entry.conversation.answer(decided, self.region, to))
     }
 
-    /// Puts the changes into the open frame and returns the answer.
-    fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Answer {
+    /// Puts the changes into the open frame.
+    fn apply(&mut self, entry: &mut Entry, changes: Vec<Change>) -> Decided {
         // Encoded here and nowhere else: the log, the feed and the projections take these bytes.
         let changes: Vec<Recorded> = changes.into_iter().map(Recorded::from).collect();
         let slot = self.pending.make_room(&changes);
@@ -133,7 +140,7 @@ impl Decider {
                 shows_view(&change).then(|| Box::new(entry.conversation.outline(self.region)));
             self.pending.push(change, view);
         }
-        entry.conversation.answer(decided, self.region)
+        decided
     }
 }
 

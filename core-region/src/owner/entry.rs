@@ -118,9 +118,14 @@ impl Entry {
     }
 
     /// The view with committed heads. Its members are committed when this is called.
-    pub(super) fn view(&self, region: RegionId, members_after: Option<&UserId>) -> View {
+    pub(super) fn view(
+        &self,
+        region: RegionId,
+        reader: Option<&UserId>,
+        members_after: Option<&UserId>,
+    ) -> View {
         let (head_seq, head_ver) = (self.committed_seq, self.committed_ver);
-        View { head_seq, head_ver, ..self.conversation.view(region, members_after) }
+        View { head_seq, head_ver, ..self.conversation.view(region, reader, members_after) }
     }
 
     /// The outline, if its members may have changed after this `ver`.

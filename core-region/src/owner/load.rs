@@ -5,12 +5,13 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use conversation::sequencer::{Conversation, LoadedMessage, Needed, Replayed};
+use conversation::sequencer::{Conversation, LoadedConversation, LoadedMessage, Needed, Replayed};
 use conversation::shard::Starts;
-use futures_util::stream::{FuturesUnordered, StreamExt};
+use futures_util::stream::{self, FuturesUnordered, StreamExt};
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
-use wire::{ConversationId, Durability, ShardId};
+use wire::limits::CHANNEL_SEGMENTS;
+use wire::{ConversationId, ConversationKind, Durability, ShardId};
 
 use super::dedupe_lookup::LookedUp;
 use super::relocation::PendingOffer;
@@ -18,6 +19,8 @@ use crate::retry::retry_forever;
 
 /// Changes read at once when a conversation is replayed.
 const CHANGES_MAX: usize = 1_024;
+/// Segments of a channel that are read side by side.
+const SEGMENTS_AT_ONCE: usize = 16;
 /// Pause before an unconfirmed conversation is loaded again.
 const RELOAD_BACKOFF: Duration = Duration::from_millis(300);
 
@@ -135,13 +138,19 @@ async fn read(
     let location = rows.location(id);
     let judge = location.judge();
     // Of one that is elsewhere only where it is matters.
-    if id.shard.durability == Durability::MultiRegion || (location.arrived && judge != here) {
+    if location.arrived && judge != here {
         return Ok(Conversation::load(id, rows));
     }
     let mut known = BTreeMap::from([(here, starts)]);
-    know(store, &mut known, judge).await?;
-    if known.get(&judge).is_some_and(|starts| rows.counts(id, starts)) {
-        return Ok(Conversation::load(id, rows));
+    let judged_by = match id.shard.durability {
+        Durability::MultiRegion => None,
+        Durability::Region => {
+            know(store, &mut known, judge).await?;
+            known.get(&judge)
+        }
+    };
+    if let Some(conversation) = from_rows(store, id, rows, judged_by).await? {
+        return Ok(conversation);
     }
     metrics::counter!("hearth_conversations_replayed_total").increment(1);
     let mut conversation = Conversation::empty(id);
@@ -161,6 +170,35 @@ async fn read(
             }
         }
     }
+}
+
+/// The conversation of these rows, and of a channel's segments. None if a row does not count by
+/// `starts`; without them every row counts.
+async fn from_rows(
+    store: &Arc<dyn Store>,
+    id: ConversationId,
+    rows: LoadedConversation,
+    starts: Option<&Starts>,
+) -> Result<Option<Conversation>, StoreError> {
+    if starts.is_some_and(|starts| !rows.counts(id, starts)) {
+        return Ok(None);
+    }
+    let mut conversation = Conversation::load(id, rows);
+    if id.kind != ConversationKind::Channel {
+        return Ok(Some(conversation));
+    }
+    // No member changes between these reads: its requests wait until it is loaded.
+    let read = |n| retry_forever(move || store.segment(id, n));
+    let mut segments = stream::iter(0..CHANNEL_SEGMENTS).map(read).buffered(SEGMENTS_AT_ONCE);
+    while let Some(segment) = segments.next().await.transpose()? {
+        if starts.is_some_and(|starts| !segment.counts(conversation.location(), starts)) {
+            return Ok(None);
+        }
+        conversation.load_segment(segment);
+        // The shard's other conversations go on meanwhile.
+        tokio::task::yield_now().await;
+    }
+    Ok(Some(conversation))
 }
 
 async fn know(

@@ -6,7 +6,7 @@ use conversation::sequencer::Conversation;
 use node::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
-use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot};
+use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};
 
 use super::decide::ReplyTo;
 use super::entry::Entry;
@@ -37,7 +37,8 @@ impl Queries {
         let (head_seq, head_ver) = (entry.committed_seq, entry.committed_ver);
         let read = match query {
             Query::View { members_after } => {
-                let view = Box::new(entry.view(self.region, members_after.as_ref()));
+                let reader = actor.as_ref().map(|actor| &actor.user);
+                let view = Box::new(entry.view(self.region, reader, members_after.as_ref()));
                 return to.reply(Ok(Answer::View { view, created: false }));
             }
             Query::History { before, after, limit, notes } => {
@@ -84,8 +85,7 @@ impl Queries {
             }
             Query::Receipts { seq } => {
                 let Some(actor) = actor else { return to.reply(Err(only_their_own())) };
-                let members = entry.conversation.members().keys().cloned().collect();
-                Read::Receipts { conversation, reader: actor.user, members, seq }
+                receipts(&entry.conversation, actor.user, seq)
             }
             // The first two wait for what was decided before, and the gate has refused the third.
             Query::Person { .. } | Query::People { .. } | Query::Unknown(_) => {
@@ -97,6 +97,15 @@ impl Queries {
             self.tasks.spawn("read", fetch);
         }
     }
+}
+
+/// A channel shows the reader alone, and counts nobody.
+fn receipts(of: &Conversation, reader: UserId, seq: Option<u64>) -> Read {
+    let conversation = of.id();
+    if conversation.kind == ConversationKind::Channel {
+        return Read::Receipts { conversation, members: vec![reader.clone()], reader, seq: None };
+    }
+    Read::Receipts { conversation, reader, members: of.members().keys().cloned().collect(), seq }
 }
 
 fn only_their_own() -> Refusal {

@@ -79,7 +79,7 @@ impl Relocation {
         let conversation = &entry.conversation;
         let decision = conversation.decide(decider.context(), &system_actor(), command, None);
         let Decision::Already(decided) = decision else { return Some(offer) };
-        let answer = conversation.answer(decided, decider.region);
+        let answer = conversation.answer(decided, decider.region, None);
         let answer = self.with_replication(entry, offer.offer, answer);
         decider.reply(entry, offer.to, Ok(answer));
         None
@@ -102,7 +102,7 @@ impl Relocation {
         }
         let decision = loaded.admit(decider.context(), offer);
         let entry = entry.insert(Entry::new(loaded, decider.pending.committed()));
-        let outcome = decider.outcome(entry, decision);
+        let outcome = decider.outcome(entry, decision, None);
         let outcome = outcome.map(|answer| self.with_replication(entry, offer, answer));
         decider.reply(entry, to, outcome);
     }

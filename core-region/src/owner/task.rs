@@ -14,7 +14,6 @@ use tokio::time::Instant;
 use wire::ConversationId;
 use wire::change::{Event, Recorded};
 use wire::command::{Actor, Command, MeshCommand};
-use wire::limits::SIGNAL_MEMBERS;
 use wire::signal::{Signal, Signalled};
 
 use super::backlog::Backlog;
@@ -303,7 +302,7 @@ impl OwnerTask {
         let Some(entry) = self.requests.cache.entry(&conversation) else { return };
         let known = &entry.conversation;
         let may = known.readable_by(&actor.tenant, &actor.user).is_ok()
-            && known.members().len() <= SIGNAL_MEMBERS
+            && known.shares_signals()
             && !known.is_blocked(&actor.user)
             && known.served_from(self.dispatch.decider.shard).is_ok();
         if may {

@@ -11,6 +11,7 @@
 //! | [`sequencer`] | one conversation: is the command allowed, is it a duplicate, which `seq` and `ver` it gets |
 //! | [`inbox`] | which conversations a user is in, and which were active last |
 //! | [`roles`] | who may add, remove, promote |
+//! | [`channel`] | where a million members are kept, and what they hear of each other |
 //! | [`receipts`] | how far members have read, and who is told |
 //! | [`directory`] | who is found by which name |
 //! | [`people`] | profiles, and who is kept apart |
@@ -33,6 +34,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod channel;
 pub mod completeness;
 pub mod consumer;
 pub mod dedupe;

@@ -13,6 +13,7 @@ mod uncommitted;
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
+use wire::limits::GROUP_MEMBERS;
 use wire::receipt::{MemberReceipts, Receipt};
 use wire::signal::Signalled;
 use wire::{DeviceId, UserId};
@@ -86,6 +87,10 @@ impl Told {
         device: Option<&DeviceId>,
         said: Said,
     ) -> [bool; 3] {
+        // Only a channel has more readers. Forgetting does no harm: see the module.
+        if self.users.len() > GROUP_MEMBERS {
+            *self = Self::default();
+        }
         let cursors = match self.users.get_mut(user) {
             Some(cursors) => cursors,
             None => self.users.entry(user.clone()).or_default(),

@@ -12,15 +12,15 @@
 //! user streams keep the members they were made with.
 //!
 //! When the last owner leaves, the group goes to the admin who is in it longest, or without admins
-//! to the member who is.
+//! to the member who is. A channel never goes to a mere reader.
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use wire::change::{MembersChanged, Role};
 use wire::command::Refusal;
-use wire::limits::{GROUP_MEMBERS, MEMBERS_PER_CHANGE};
-use wire::{ErrorCode, UserId};
+use wire::limits::{CHANNEL_MEMBERS, GROUP_MEMBERS, MEMBERS_PER_CHANGE};
+use wire::{ConversationKind, ErrorCode, UserId};
 
 #[derive(Clone, Copy, Debug)]
 pub struct MembershipRequest<'a> {
@@ -39,6 +39,7 @@ pub struct MembershipRequest<'a> {
 /// `not_a_member`, `forbidden`, `too_large`, or `bad_request` when the request contradicts itself
 /// or would leave members without an owner.
 pub fn change_members<M>(
+    kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
     role_of: impl Fn(&M) -> Role,
     by: &UserId,
@@ -100,6 +101,7 @@ pub fn change_members<M>(
     if changed.added.is_empty() && changed.removed.is_empty() && changed.roles.is_empty() {
         return Ok(None);
     }
+    check_size(kind, count)?;
     keeps_an_owner(members, &role_of, &changed)?;
     Ok(Some(changed))
 }
@@ -108,35 +110,56 @@ pub fn change_members<M>(
 /// seq that counts as unread for them.
 ///
 /// # Errors
-/// `not_a_member`.
+/// `not_a_member`; `bad_request` when a channel would be left to its readers.
 pub fn leave<M>(
+    kind: ConversationKind,
     members: &BTreeMap<UserId, M>,
     standing: impl Fn(&M) -> (Role, u64),
     by: &UserId,
     head_seq: u64,
 ) -> Result<MembersChanged, Refusal> {
-    if !members.contains_key(by) {
-        return Err(not_a_member());
-    }
-    let others = || members.iter().filter(|(user, _)| *user != by);
-    let has_owner = others().any(|(_, member)| standing(member).0 == Role::Owner);
-    let heir = others().min_by_key(|(_, member)| {
-        let (role, joined_seq) = standing(member);
-        (Reverse(role), joined_seq)
-    });
+    let role_of = |member| standing(member).0;
+    let mine = role_of(members.get(by).ok_or_else(not_a_member)?);
+    // Only an owner's leave looks at the others: there may be a million.
+    let others = members.iter().filter(|(user, _)| *user != by);
+    let senior = || {
+        others.min_by_key(|(_, member)| {
+            let (role, joined_seq) = standing(member);
+            (Reverse(role), joined_seq)
+        })
+    };
+    let senior = (mine == Role::Owner).then(senior).flatten();
+    let heir = match senior.map(|(user, member)| (user, role_of(member))) {
+        None | Some((_, Role::Owner)) => None,
+        Some((_, Role::Member)) if kind == ConversationKind::Channel => {
+            let message = "would leave the channel without an owner: name an admin first";
+            return Err(Refusal::new(ErrorCode::BadRequest, message));
+        }
+        Some((user, Role::Admin | Role::Member)) => Some((user.clone(), Role::Owner)),
+    };
     Ok(MembersChanged {
         by: by.clone(),
         added: Vec::new(),
         removed: vec![by.clone()],
-        roles: heir
-            .filter(|_| !has_owner)
-            .map(|(user, _)| (user.clone(), Role::Owner))
-            .into_iter()
-            .collect(),
+        roles: heir.into_iter().collect(),
         head_seq,
         member_count: u32::try_from(members.len() - 1).unwrap_or(u32::MAX),
         invite: None,
     })
+}
+
+/// Checks the number of members of a group or a channel.
+pub(crate) fn check_size(kind: ConversationKind, members: usize) -> Result<(), Refusal> {
+    let is_channel = kind == ConversationKind::Channel;
+    let (what, most) =
+        if is_channel { ("channel", CHANNEL_MEMBERS) } else { ("group", GROUP_MEMBERS) };
+    if members > most {
+        return Err(Refusal::new(
+            ErrorCode::TooLarge,
+            format!("a {what} has at most {most} members"),
+        ));
+    }
+    Ok(())
 }
 
 fn allowed<M>(
@@ -174,6 +197,8 @@ fn allowed<M>(
             None if add.contains(user) && *role == Role::Member => {}
             None if add.contains(user) => owner_only(mine)?,
             None => {
+                // First, or the refusal tells a reader who else is in a channel.
+                owner_only(mine)?;
                 return Err(Refusal::new(
                     ErrorCode::BadRequest,
                     "gives a role to someone who is not a member",
@@ -191,12 +216,9 @@ fn keeps_an_owner<M>(
     role_of: &impl Fn(&M) -> Role,
     changed: &MembersChanged,
 ) -> Result<(), Refusal> {
-    let left = members.len() + changed.added.len() - changed.removed.len();
-    if left > GROUP_MEMBERS {
-        return Err(Refusal::new(
-            ErrorCode::TooLarge,
-            format!("a group has at most {GROUP_MEMBERS} members"),
-        ));
+    let mut losing = changed.removed.iter().chain(changed.roles.iter().map(|(user, _)| user));
+    if !losing.any(|user| members.get(user).map(role_of) == Some(Role::Owner)) {
+        return Ok(());
     }
     let given = changed.added.iter().chain(&changed.roles).any(|(_, role)| *role == Role::Owner);
     let kept = || {
@@ -206,7 +228,7 @@ fn keeps_an_owner<M>(
                 && changed.roles.binary_search_by(|(other, _)| other.cmp(user)).is_err()
         })
     };
-    if left > 0 && !given && !kept() {
+    if changed.member_count > 0 && !given && !kept() {
         return Err(Refusal::new(ErrorCode::BadRequest, "would leave the group without an owner"));
     }
     Ok(())
@@ -230,6 +252,8 @@ pub(crate) fn not_a_member() -> Refusal {
 
 #[cfg(test)]
 mod tests {
+    use wire::ConversationKind::Group;
+
     use super::*;
 
     fn user(name: &str) -> UserId {
@@ -255,7 +279,8 @@ mod tests {
     ) -> Result<Option<MembersChanged>, ErrorCode> {
         let roles: Vec<_> = roles.iter().map(|&(name, role)| (user(name), role)).collect();
         let wish = MembershipRequest { add: &users(add), remove: &users(remove), roles: &roles };
-        change_members(&group(), |role| *role, &user(by), wish, 9).map_err(|refusal| refusal.code)
+        change_members(Group, &group(), |role| *role, &user(by), wish, 9)
+            .map_err(|refusal| refusal.code)
     }
 
     #[test]
@@ -321,7 +346,7 @@ mod tests {
             list.iter().map(|&(name, role, seq)| (user(name), (role, seq))).collect()
         };
         let heirs = |list: &[(&str, Role, u64)], by: &str| {
-            let left = leave(&members(list), |member| *member, &user(by), 9).unwrap();
+            let left = leave(Group, &members(list), |member| *member, &user(by), 9).unwrap();
             assert_eq!((left.removed, left.head_seq), (users(by), 9));
             assert_eq!(left.member_count as usize, list.len() - 1);
             left.roles
@@ -333,7 +358,7 @@ mod tests {
         assert_eq!(heirs(&group, "bob"), [], "an owner is left");
         assert_eq!(heirs(&[("ann", Owner, 1), ("eve", Owner, 2)], "ann"), []);
         assert_eq!(heirs(&group[..1], "ann"), [], "nobody is left");
-        let stranger = leave(&members(&group), |member| *member, &user("eve"), 9);
+        let stranger = leave(Group, &members(&group), |member| *member, &user("eve"), 9);
         assert_eq!(stranger.unwrap_err().code, ErrorCode::NotAMember);
     }
 
@@ -355,7 +380,7 @@ mod tests {
             (0..GROUP_MEMBERS).map(|n| (user(&format!("u{n}")), Role::Owner)).collect();
         let add = |add: &str, remove: &str| {
             let wish = MembershipRequest { add: &users(add), remove: &users(remove), roles: &[] };
-            change_members(&full, |role| *role, &user("u0"), wish, 0)
+            change_members(Group, &full, |role| *role, &user("u0"), wish, 0)
                 .map_err(|refusal| refusal.code)
         };
         assert_eq!(add("eve", ""), Err(ErrorCode::TooLarge));

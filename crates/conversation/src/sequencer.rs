@@ -48,7 +48,7 @@ use targets::Targets;
 
 pub use amend::{Needed, check_amendment};
 pub use draft::check_draft;
-pub use loaded::LoadedConversation;
+pub use loaded::{LoadedConversation, LoadedSegment};
 pub use targets::LoadedMessage;
 pub(crate) use targets::without_content;
 
@@ -212,7 +212,7 @@ impl Conversation {
             dedupe: Dedupe::complete(),
             targets: Targets::default(),
             receipts: Told::default(),
-            settings: Settings::default(),
+            settings: Settings::load(id.kind, Vec::new()),
             pins: Vec::new(),
             invites: Invites::default(),
         }
@@ -222,12 +222,7 @@ impl Conversation {
     #[must_use]
     pub fn load(id: ConversationId, rows: LoadedConversation) -> Self {
         let Some(head) = rows.head else { return Self::empty(id) };
-        let role_of: BTreeMap<UserId, Role> =
-            rows.roles.into_iter().map(|row| (row.user, row.role)).collect();
-        let members = rows.members.into_iter().filter(|row| !row.gone).map(|row| {
-            let role = role_of.get(&row.user).copied().unwrap_or(Role::Member);
-            (row.user, Member { role, joined_seq: row.joined_seq })
-        });
+        let members = LoadedSegment { members: rows.members, roles: rows.roles }.present();
         let head_seq = rows.last_message.map_or(0, |last| last.seq);
         // Nothing was ever sent, so what is not in memory was never sent either.
         let dedupe = if head_seq == 0 { Dedupe::complete() } else { Dedupe::partial() };
@@ -248,10 +243,15 @@ impl Conversation {
             dedupe,
             targets: Targets::default(),
             receipts: Told::default(),
-            settings: Settings::load(rows.settings),
+            settings: Settings::load(id.kind, rows.settings),
             pins: rows.pins.map(|row| row.pins).unwrap_or_default(),
             invites: Invites::load(rows.invites),
         }
+    }
+
+    /// Adds members to a channel that is being loaded. It decides nothing before it has them all.
+    pub fn load_segment(&mut self, segment: LoadedSegment) {
+        self.members.extend(segment.present());
     }
 
     /// What these changes make of a conversation. They follow on `self` without a hole, and each

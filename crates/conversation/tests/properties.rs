@@ -246,7 +246,7 @@ fn replay(state: &mut Conversation, frames: &[LogFrame]) {
 /// What two states that are the same show, and what a stranger gets who has an invite. (Memory of
 /// sends is compared by asking.)
 fn shown(state: &Conversation) -> impl PartialEq + std::fmt::Debug {
-    let view = state.view(RegionId(1), None);
+    let view = state.view(RegionId(1), None, None);
     let starts = Starts::default();
     let moment = moment(state.location().placement.shard, 30, &starts);
     let stranger = Actor { tenant: tenant(), user: user(9), device: None };

@@ -3,6 +3,7 @@
 //! The world of the suite: regions 1, 2 and 3; zone 1 is all three, zone 2 is region 1 alone. Shard
 //! numbers from 0 to 999 must be unused.
 
+mod channels;
 mod control;
 mod log;
 mod projections;
@@ -51,6 +52,7 @@ pub async fn suite(subject: &dyn Subject) {
     regions::cases(&bench).await;
     log::cases(&bench).await;
     projections::cases(&bench).await;
+    channels::cases(&bench).await;
     residency::cases(&bench).await;
 }
 

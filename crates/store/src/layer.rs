@@ -13,7 +13,7 @@ use bytes::Bytes;
 use conversation::dedupe::Seen;
 use conversation::log::LogRow;
 use conversation::projection::{ChangeEntry, InboxRow, StampedRow};
-use conversation::sequencer::{LoadedConversation, LoadedMessage, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::BoxFuture;
 use wire::change::Recorded;
@@ -132,6 +132,7 @@ layer! {
     Projections {
         fn project(shard: ShardId, rows: Vec<StampedRow>) -> ();
         fn conversation(id: ConversationId) -> Option<LoadedConversation>;
+        fn segment(id: ConversationId, segment: u8) -> LoadedSegment;
         fn messages(id: ConversationId, from_seq: u64, to_seq: u64) -> Vec<Recorded>;
         fn messages_at(id: ConversationId, seqs: ref & [u64]) -> Vec<Recorded>;
         fn replies(

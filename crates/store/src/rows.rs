@@ -6,6 +6,7 @@
 mod inbox;
 mod notes;
 mod receipts;
+pub(crate) mod segments;
 
 use std::ops::RangeInclusive;
 
@@ -17,7 +18,7 @@ use conversation::projection::{
     ChangeEntry, ChangeRow, ClusteringKey, DedupeRow, InboxRow, MessageRow, Partition, Projection,
     ReplyRow, RowId, StampedRow, with_messages,
 };
-use conversation::sequencer::{LoadedConversation, LoadedMessage, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use wire::change::Recorded;
 use wire::command::{Glimpse, MessageNotes};
@@ -172,6 +173,10 @@ impl<S: Rows> Projections for S {
             vec![Kind::Facts, Kind::Head, Kind::LastMessage, Kind::Member, Kind::Role, Kind::Home];
         match id.kind {
             ConversationKind::Group => kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite]),
+            ConversationKind::Channel => {
+                kinds.retain(|kind| ![Kind::Member, Kind::Role].contains(kind));
+                kinds.extend([Kind::Setting, Kind::Pins, Kind::Invite]);
+            }
             // It may be there before it is opened: one of the two has blocked the other.
             ConversationKind::Direct => kinds.extend([Kind::Pins, Kind::Block]),
             ConversationKind::People => kinds.push(Kind::Listed),
@@ -185,6 +190,10 @@ impl<S: Rows> Projections for S {
         }
         let loaded = load(self, id, &kinds).await?;
         Ok(loaded.head.is_some().then_some(loaded))
+    }
+
+    async fn segment(&self, id: ConversationId, segment: u8) -> Result<LoadedSegment, StoreError> {
+        segments::load(self, id, segment).await
     }
 
     async fn messages(

@@ -139,13 +139,14 @@ mod tests {
     }
 
     pub(crate) fn any_conversation() -> impl Strategy<Value = ConversationId> {
-        (0..3u8, any::<(u16, u16, u16, bool, [u8; 16])>()).prop_map(
+        (0..5u8, any::<(u16, u16, u16, bool, [u8; 16])>()).prop_map(
             |(kind, (zone, home, n, multi, unique))| {
                 let kind = [
                     ConversationKind::Group,
                     ConversationKind::Direct,
                     ConversationKind::User,
                     ConversationKind::People,
+                    ConversationKind::Channel,
                 ][kind as usize];
                 let durability = if multi { Durability::MultiRegion } else { Durability::Region };
                 let shard = ShardId { zone: ZoneId(zone), home: RegionId(home), durability, n };

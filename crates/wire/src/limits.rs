@@ -50,6 +50,8 @@ pub const BLOCKS: usize = 5_000;
 pub const PINNED_CONVERSATIONS: usize = 100;
 /// Most members of one group.
 pub const GROUP_MEMBERS: usize = 10_000;
+/// Most members of one channel.
+pub const CHANNEL_MEMBERS: usize = 1_000_000;
 /// Most users named in one change of members.
 pub const MEMBERS_PER_CHANGE: usize = 1_000;
 /// Members shown at once in the view of a group; the rest is paged.
@@ -93,3 +95,5 @@ pub const DEDUPE_MS: u64 = 30 * 24 * 60 * 60 * 1000;
 pub const SLOTS_PER_CHUNK: u64 = 256;
 /// Messages of a conversation in one partition of the store.
 pub const SEQS_PER_BUCKET: u64 = 2_048;
+/// Partitions of the store over which the members of a channel are spread.
+pub const CHANNEL_SEGMENTS: u8 = 64;

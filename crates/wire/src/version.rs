@@ -43,11 +43,13 @@ pub enum Feature {
     Presence,
     /// Cores answer from the rows of their region what others serve.
     Replicas,
+    /// Conversations of the kind `channel`. An older node cannot read their ids.
+    Channels,
 }
 
 impl Feature {
     /// All that this program knows.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -55,6 +57,7 @@ impl Feature {
         Self::People,
         Self::Presence,
         Self::Replicas,
+        Self::Channels,
     ];
 
     /// Its number on the wire. Numbers are never reused.
@@ -68,6 +71,7 @@ impl Feature {
             Self::People => 120,
             Self::Presence => 140,
             Self::Replicas => 150,
+            Self::Channels => 160,
         }
     }
 
@@ -82,6 +86,7 @@ impl Feature {
             Self::People => "people",
             Self::Presence => "presence",
             Self::Replicas => "replicas",
+            Self::Channels => "channels",
         }
     }
 }

@@ -50,8 +50,8 @@ pub(crate) async fn changes(
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let seen = |delivery: Delivery| {
         let event = shared.route.encoder.encode(delivery);
-        let json = event.seen_by(&reader)?.json();
-        RawValue::from_string(String::from_utf8(json.to_vec()).ok()?).ok()
+        let json = event.seen_by(&reader)?.json().to_vec();
+        RawValue::from_string(String::from_utf8(json).ok()?).ok()
     };
     let changes = changes.into_iter().filter_map(seen).collect();
     Ok(page::respond(held, &ChangesResponse { changes, ver, has_more: ver < head_ver }))

@@ -11,7 +11,8 @@ use serde::Deserialize;
 use wire::client::event::GroupPayload;
 use wire::client::http::{ChangeMembers, CreateGroup, OpenConversation};
 use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
-use wire::{ConversationKind, ErrorCode, RegionId, UserId};
+use wire::version::{self, Feature};
+use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use super::extract::{InPath, Json, User, With, user_id, user_ids};
 use super::problem::Refused;
@@ -67,7 +68,9 @@ pub(crate) async fn create_group(
     user: User,
     Json(request): Json<CreateGroup>,
 ) -> Result<(StatusCode, Out<GroupPayload>), Refused> {
-    let CreateGroup { name, members, home_region, durability } = request;
+    let CreateGroup { name, members, kind, home_region, durability } = request;
+    let kind = kind.unwrap_or(ConversationKind::Group);
+    check_kind(&shared, kind)?;
     let members = user_ids(&members)?;
     let home = home(&shared, &user, home_region.as_deref())?;
     let tenant = shared.world.tenancy(&user.actor.tenant);
@@ -76,6 +79,7 @@ pub(crate) async fn create_group(
     let id = shared
         .world
         .new_group_id(&user.actor.tenant, home, durability, rand::random())
+        .map(|id| ConversationId { kind, ..id })
         .ok_or_else(|| {
             Refused::bad_request(format!(
                 "the tenant's zone does not offer durability {durability}: it has too few regions"
@@ -88,6 +92,18 @@ pub(crate) async fn create_group(
     let command = UserCommand::CreateGroup { name: name.into(), members };
     let answer = shared.route.command(id, user.actor, command).await;
     Ok((StatusCode::CREATED, Out(group(&shared, answer)?.0)))
+}
+
+/// Whether a conversation of this kind may be created now.
+fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
+    if !kind.has_roles() {
+        return Err(Refused::bad_request("kind is neither group nor channel"));
+    }
+    // An older node could not read the log that holds it.
+    if kind == ConversationKind::Channel && shared.route.mesh.lacking(Feature::Channels).is_some() {
+        return Err(version::lacking(Feature::Channels).into());
+    }
+    Ok(())
 }
 
 /// Whether a user may open one more conversation. Their own stream counts those that they are in:

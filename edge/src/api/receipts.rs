@@ -46,7 +46,7 @@ pub(crate) async fn receipts(
             member.read_seq = None;
         }
         let has_read = |seq| members.iter().any(|member| member.read_seq >= Some(seq));
-        read_count = seq.map(|seq| u32::from(has_read(seq)));
+        read_count = read_count.and(seq).map(|seq| u32::from(has_read(seq)));
     }
     let members = members.into_iter().map(entry).collect();
     Ok(Out(ReceiptsResponse { members, read_count }))

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use conversation::delivery::Place;
-use wire::{ConversationId, UserId};
+use wire::signal::Signalled;
+use wire::{ConversationId, TenantId, UserId};
 
 use crate::session::outbox::Bound;
 use crate::session::state::Session;
@@ -20,6 +21,8 @@ pub(crate) struct Effects {
     pub(crate) meetings: Vec<(Arc<Session>, UserId)>,
     /// Sessions whose user lets others see more, or less.
     pub(crate) settings: Vec<Arc<Session>>,
+    /// Signals for the sessions of their own user, who is of this tenant.
+    pub(crate) own_signals: Vec<(TenantId, Signalled)>,
 }
 
 /// A session is off the live events of a conversation. Bring it what came after `have`.
@@ -49,6 +52,7 @@ impl Effects {
             holes: Vec::new(),
             meetings: Vec::new(),
             settings: Vec::new(),
+            own_signals: Vec::new(),
         }
     }
 }

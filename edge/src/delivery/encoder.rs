@@ -4,10 +4,13 @@
 use std::cell::OnceCell;
 use std::sync::Arc;
 
+use conversation::channel;
 use conversation::delivery::{Delivered, Pushed, Seqs};
 use serde::Serialize;
 use topology::World;
-use wire::change::{Audience, Blocked, Change, Configured, Event, ProfileChanged, Role};
+use wire::change::{
+    Audience, Blocked, Change, Configured, Event, MembersChanged, ProfileChanged, Role,
+};
 use wire::client::Envelope;
 use wire::client::event::{
     AddedPayload, BehindPayload, DeletedPayload, EditedPayload, GroupPayload, JoinedPayload,
@@ -146,25 +149,17 @@ impl EncodedEvent {
     /// Queues it for one session, within the bound of `effects`.
     pub(crate) fn send(&self, session: &Arc<Session>, effects: &mut Effects) -> Pushed {
         let Change { conversation, event, .. } = &*self.delivery.change;
-        let who = match event.audience(conversation.kind) {
-            Audience::Nobody => return Pushed::Queued,
-            Audience::Members => For::Member,
-            Audience::EachMember => self.who(&session.actor.user),
-            Audience::Sessions => {
-                if let Event::Joined(joined) = event {
-                    effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
-                }
-                return Pushed::Queued;
-            }
-        };
+        if let Event::Joined(joined) = event {
+            effects.joins.push((session.clone(), joined.conversation, joined.at_ver));
+        }
         if conversation.kind == ConversationKind::User
             && matches!(event, Event::ProfileChanged(_) | Event::Blocked(_))
         {
             effects.settings.push(session.clone());
         }
-        let Some(frame) = self.frame(who) else { return Pushed::Queued };
+        let Some(frame) = self.seen_by(&session.actor.user) else { return Pushed::Queued };
         let seq = event.message().map_or(0, |message| message.seq);
-        let queued = Queued { conversation: Some(*conversation), seq, frame: frame.clone() };
+        let queued = Queued { conversation: Some(*conversation), seq, frame };
         // What a slow device misses of its user's own stream it reads when it starts again.
         let is_own_stream = conversation.kind == ConversationKind::User;
         let lane = if is_own_stream { Lane::Receipts } else { Lane::Messages };
@@ -177,22 +172,48 @@ impl EncodedEvent {
     }
 
     /// As a stream would bring it to this user; none: it would not.
-    pub(crate) fn seen_by(&self, user: &UserId) -> Option<&Encoded> {
+    pub(crate) fn seen_by(&self, user: &UserId) -> Option<Encoded> {
         let Change { conversation, event, .. } = &*self.delivery.change;
-        match event.audience(conversation.kind) {
-            Audience::Nobody | Audience::Sessions => None,
-            Audience::Members => self.frame(For::Member),
-            Audience::EachMember => self.frame(self.who(user)),
+        let who = match event.audience(conversation.kind) {
+            Audience::Nobody | Audience::Sessions => return None,
+            Audience::Members => For::Member,
+            Audience::EachMember => self.who(user),
+        };
+        if conversation.kind == ConversationKind::Channel && who == For::Member {
+            return self.seen_in_channel(user);
         }
+        self.frame(who)
     }
 
-    fn frame(&self, who: For) -> Option<&Encoded> {
+    /// A reader hears all about themself, and little of the others ([`channel`]).
+    fn seen_in_channel(&self, user: &UserId) -> Option<Encoded> {
+        let Delivery { change, view } = &self.delivery;
+        if let Event::MembersChanged(changed) = &change.event {
+            if let Some((role, view)) = role_in(&changed.roles, user).zip(view.as_ref()) {
+                let (by, roles) = (Some(changed.by.to_string()), [(user.to_string(), role)].into());
+                let payload = UpdatedPayload { by, roles, ..updated(&self.names, change, view) };
+                return Some(self.event("conversation.updated", payload));
+            }
+            if !channel::announces_members(changed) {
+                return None;
+            }
+        }
+        if let Event::Reacted(reacted) = &change.event
+            && reacted.by != *user
+            && !channel::announces_reaction(reacted)
+        {
+            return None;
+        }
+        self.frame(For::Member)
+    }
+
+    fn frame(&self, who: For) -> Option<Encoded> {
         let form = match who {
             For::Member => 0,
             For::Removed => 1,
             For::Added(role) => 2 + role as usize,
         };
-        self.frames[form].get_or_init(|| self.encode(who)).as_ref()
+        self.frames[form].get_or_init(|| self.encode(who)).clone()
     }
 
     /// None when the owner left out what clients are to be shown.
@@ -357,6 +378,9 @@ fn updated_by(change: &Change) -> UpdatedPayload {
 fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
     let base = updated_by(change);
     match &change.event {
+        Event::MembersChanged(changed) if change.conversation.kind == ConversationKind::Channel => {
+            UpdatedPayload { member_count: new_count(changed), ..base }
+        }
         Event::MembersChanged(changed) => UpdatedPayload {
             by: Some(changed.by.to_string()),
             added: changed
@@ -366,8 +390,7 @@ fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
                 .collect(),
             removed: changed.removed.iter().map(ToString::to_string).collect(),
             roles: changed.roles.iter().map(|(user, role)| (user.to_string(), *role)).collect(),
-            member_count: (!changed.added.is_empty() || !changed.removed.is_empty())
-                .then(|| members_after(change, view)),
+            member_count: new_count(changed),
             ..base
         },
         Event::MovedIn(_) => {
@@ -380,6 +403,11 @@ fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
         }
         _ => base,
     }
+}
+
+/// The number of members, if some came or went.
+fn new_count(changed: &MembersChanged) -> Option<u32> {
+    (!changed.added.is_empty() || !changed.removed.is_empty()).then_some(changed.member_count)
 }
 
 /// Members after a change. A view may be of a later moment.

@@ -318,7 +318,7 @@ pub(super) fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects:
             route.moved(link, rid, conversation, placement)
         }
         FromOwner::Signal(signalled) => {
-            link.interest(|interest| interest.signal(&signalled, effects))
+            link.interest(|interest| interest.signal(signalled, effects))
         }
         FromOwner::Lagged { conversation } => {
             link.interest(|interest| interest.lagged(&conversation))

@@ -219,7 +219,9 @@ impl Homes {
         let outcome = match home.rules.decide(moment, actor, command, None) {
             Decision::Refuse(refusal) => return Err(refusal),
             Decision::Moved(_) | Decision::NeedsReload => unreachable!("nothing moves here"),
-            Decision::Already(outcome) => return Ok(home.rules.answer(outcome, REGION)),
+            Decision::Already(outcome) => {
+                return Ok(home.rules.answer(outcome, REGION, Some(&actor.user)));
+            }
             Decision::Commit(changes) => {
                 let outcome = Outcome::of(changes.last().unwrap());
                 for change in changes {
@@ -230,7 +232,7 @@ impl Homes {
                 outcome
             }
         };
-        Ok(self.home(id).rules.answer(outcome, REGION))
+        Ok(self.home(id).rules.answer(outcome, REGION, Some(&actor.user)))
     }
 
     fn commit(&mut self, world: &World, tenant: &TenantId, change: Change) {
@@ -390,7 +392,7 @@ impl Homes {
                 Answer::Changes { changes, head_ver }
             }
             Query::View { members_after } => Answer::View {
-                view: Box::new(home.rules.view(REGION, members_after.as_ref())),
+                view: Box::new(home.rules.view(REGION, None, members_after.as_ref())),
                 created: false,
             },
             Query::Inbox { after, limit } => {

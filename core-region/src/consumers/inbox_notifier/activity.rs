@@ -88,7 +88,7 @@ impl ActivityNotes {
         for change in &frame.changes {
             let Event::Message(message) = &change.event else { continue };
             let (conversation, seq, ts_ms) = (change.conversation, message.seq, change.ts_ms);
-            if conversation.kind == ConversationKind::User {
+            if matches!(conversation.kind, ConversationKind::User | ConversationKind::Channel) {
                 continue;
             }
             let is_told = match self.sent.put(conversation, ts_ms) {

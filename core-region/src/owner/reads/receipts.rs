@@ -4,7 +4,7 @@ use conversation::receipts;
 use store::StoreError;
 use wire::command::Answer;
 use wire::limits::SIGNAL_MEMBERS;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ConversationKind, UserId};
 
 use super::{Pages, READ_TIMEOUT};
 use crate::retry::retry_within;
@@ -18,7 +18,8 @@ impl Pages {
         members: &[UserId],
         seq: Option<u64>,
     ) -> Result<Answer, StoreError> {
-        let alone = (members.len() > SIGNAL_MEMBERS).then(|| reader.clone());
+        let is_large = id.kind == ConversationKind::Channel || members.len() > SIGNAL_MEMBERS;
+        let alone = is_large.then(|| reader.clone());
         let readers = alone.clone().filter(|_| seq.is_none());
         let reads = retry_within(READ_TIMEOUT, || self.store.reads(id, readers.clone()));
         let delivered = retry_within(READ_TIMEOUT, || self.store.delivered(id, alone.clone()));

@@ -6,9 +6,11 @@
 //!
 //! The rule needs no memory but the time of the message before. A consumer that starts anew, or in
 //! another shard, decides the same.
+//!
+//! A channel has too many members for any note. An inbox reads its head for every page.
 
-use wire::ConversationId;
 use wire::change::{Activity, Joined};
+use wire::{ConversationId, ConversationKind};
 
 /// So many first messages of a conversation are all told. Most conversations of a user with
 /// thousands of them are short, and their place in the inbox is then known without a read.
@@ -28,6 +30,9 @@ fn end_of_day(id: &ConversationId, ts_ms: u64) -> u64 {
 /// Up to when no message is told after this one ([`Activity::until_ms`]).
 #[must_use]
 pub fn untold_until(id: &ConversationId, seq: u64, ts_ms: u64) -> u64 {
+    if id.kind == ConversationKind::Channel {
+        return u64::MAX;
+    }
     if seq < FIRST_MESSAGES { ts_ms } else { end_of_day(id, ts_ms) }
 }
 
@@ -54,7 +59,7 @@ pub fn told_on_joining(joined: &Joined, joined_ms: u64) -> Activity {
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
+    use wire::{Durability, RegionId, ShardId, ZoneId};
 
     use super::*;
 

@@ -18,10 +18,10 @@ impl WholeRow for ReadCursorRow {
     const KIND: Kind = Kind::ReadCursor;
 
     fn partition(&self) -> Partition {
-        Partition::Conversation(self.conversation)
+        Partition::of_member(self.conversation, &self.user)
     }
 
     fn key(&self) -> ClusteringKey {
-        ClusteringKey::User(self.user.clone())
+        ClusteringKey::of_member(self.conversation, &self.user)
     }
 }

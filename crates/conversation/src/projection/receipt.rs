@@ -27,11 +27,11 @@ impl WholeRow for ReadReceiptRow {
     const KIND: Kind = Kind::ReadReceipt;
 
     fn partition(&self) -> Partition {
-        Partition::Conversation(self.conversation)
+        Partition::of_member(self.conversation, &self.user)
     }
 
     fn key(&self) -> ClusteringKey {
-        ClusteringKey::User(self.user.clone())
+        ClusteringKey::of_member(self.conversation, &self.user)
     }
 }
 

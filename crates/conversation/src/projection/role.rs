@@ -20,10 +20,10 @@ impl WholeRow for RoleRow {
     const KIND: Kind = Kind::Role;
 
     fn partition(&self) -> Partition {
-        Partition::Conversation(self.conversation)
+        Partition::of_member(self.conversation, &self.user)
     }
 
     fn key(&self) -> ClusteringKey {
-        ClusteringKey::User(self.user.clone())
+        ClusteringKey::of_member(self.conversation, &self.user)
     }
 }

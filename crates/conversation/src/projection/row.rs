@@ -5,9 +5,10 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use smol_str::SmolStr;
 use wire::limits::SEQS_PER_BUCKET;
-use wire::{ClientMsgId, ConversationId, Position, UserId};
+use wire::{ClientMsgId, ConversationId, ConversationKind, Position, UserId};
 
 use super::value;
+use crate::channel::segment_of;
 
 /// A type of row: how its rows are numbered, where they lie, and what they hold. A new one is a
 /// file beside these, a [`Kind`], and a read in the store.
@@ -201,7 +202,8 @@ impl Kind {
 pub enum Partition {
     /// Rows about a conversation or a user stream.
     Conversation(ConversationId),
-    /// Numbered rows of a conversation, 2,048 of a kind in each: [`Partition::bucket`].
+    /// Numbered rows of a conversation, 2,048 of a kind in each: [`Partition::bucket`]. Also
+    /// a [segment](Partition::segment) of a channel's members.
     Bucket(ConversationId, u64),
     /// Rows about the sends of one user to a conversation. A store may forget them after 30 days.
     Sender(ConversationId, UserId),
@@ -212,6 +214,21 @@ impl Partition {
     #[must_use]
     pub fn bucket(conversation: ConversationId, n: u64) -> Self {
         Self::Bucket(conversation, n.saturating_sub(1) / SEQS_PER_BUCKET)
+    }
+
+    /// The partition of one segment of a channel's members.
+    #[must_use]
+    pub fn segment(channel: ConversationId, segment: u8) -> Self {
+        Self::Bucket(channel, segment.into())
+    }
+
+    /// The partition of a row about one member. A channel has too many for one partition.
+    #[must_use]
+    pub fn of_member(conversation: ConversationId, user: &UserId) -> Self {
+        if conversation.kind == ConversationKind::Channel {
+            return Self::segment(conversation, segment_of(user));
+        }
+        Self::Conversation(conversation)
     }
 
     /// The first number in the bucket of `n`.
@@ -254,9 +271,21 @@ pub enum ClusteringKey {
     Mention(UserId, u64),
     /// One of a user's devices, by its number.
     Device(UserId, u8),
+    /// A member of a channel, after the number of their segment.
+    InSegment(u8, UserId),
 }
 
 impl ClusteringKey {
+    /// The key of a row in [`Partition::of_member`]. Keys are unique and in order over all buckets,
+    /// so those of a channel begin with the segment.
+    #[must_use]
+    pub fn of_member(conversation: ConversationId, user: &UserId) -> Self {
+        if conversation.kind == ConversationKind::Channel {
+            return Self::InSegment(segment_of(user), user.clone());
+        }
+        Self::User(user.clone())
+    }
+
     /// The start of the keys of one user: no other user's starts so.
     fn of_user(user: &UserId) -> Vec<u8> {
         let user = user.as_str().as_bytes();
@@ -281,6 +310,7 @@ impl ClusteringKey {
             }
             Self::Mention(user, seq) => [&Self::of_user(user)[..], &seq.to_be_bytes()].concat(),
             Self::Device(user, number) => [&Self::of_user(user)[..], &[*number]].concat(),
+            Self::InSegment(segment, user) => [&[*segment], user.as_str().as_bytes()].concat(),
         }
     }
 }

@@ -6,11 +6,14 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
+use wire::limits::GROUP_MEMBERS;
 use wire::signal::{Signal, Signalled};
 use wire::{ConversationId, UserId};
 
 /// Events to sessions for each conversation and interval: receipts times those who are told.
 const EVENTS_PER_INTERVAL: usize = 1_000;
+/// Receipts of one conversation that wait: all that a group can have. More are not told.
+const WAITING_MAX: usize = 2 * GROUP_MEMBERS;
 
 /// See the module. Its driver calls [`Announcer::next_interval`] as long as it is in use.
 #[derive(Debug, Default)]
@@ -38,6 +41,9 @@ impl Announcer {
             return Some(signalled);
         }
         let key = (signalled.user.clone(), read);
+        if budget.waiting.len() >= WAITING_MAX && !budget.waiting.contains_key(&key) {
+            return None;
+        }
         if budget.waiting.insert(key.clone(), (signalled, audience)).is_none() {
             budget.order.push_back(key);
         }

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use wire::receipt::Receipt;
-use wire::{ConversationId, UserId};
+use wire::{ConversationId, ConversationKind, UserId};
 
 use super::device_number;
 
@@ -25,7 +25,10 @@ impl Uncommitted {
     pub fn add(&mut self, receipt: Receipt) -> bool {
         let device = (!receipt.read).then(|| device_number(receipt.device.as_ref()));
         let key = (receipt.conversation, receipt.user.clone(), device);
-        let has_room = self.gathering.len() + self.leaving.len() < WAITING_MAX;
+        // The readers of channels leave half of the room to everybody else.
+        let is_channel = receipt.conversation.kind == ConversationKind::Channel;
+        let room = if is_channel { WAITING_MAX / 2 } else { WAITING_MAX };
+        let has_room = self.gathering.len() + self.leaving.len() < room;
         match self.gathering.get_mut(&key) {
             Some(there) if there.seq < receipt.seq => *there = receipt,
             Some(_) => {}

@@ -208,7 +208,7 @@ impl Conversation {
         name: SmolStr,
         members: Vec<UserId>,
     ) -> Result<Decision, Refusal> {
-        if self.id.kind != ConversationKind::Group {
+        if !self.id.kind.has_roles() {
             return Err(Refusal::new(ErrorCode::BadRequest, "not the id of a group"));
         }
         if let Some(facts) = &self.facts {
@@ -231,7 +231,7 @@ impl Conversation {
         let mut members: Vec<(UserId, Role)> =
             others.into_iter().map(|user| (user, Role::Member)).collect();
         let at = members.partition_point(|(user, _)| *user < actor.user);
-        members.insert(at, (actor.user.clone(), Created::creator_role(ConversationKind::Group)));
+        members.insert(at, (actor.user.clone(), Created::creator_role(self.id.kind)));
         Ok(self.commit(
             moment,
             Event::Created(Created {
@@ -283,13 +283,14 @@ impl Conversation {
         wish: MembershipRequest<'_>,
     ) -> Result<Decision, Refusal> {
         self.readable_by(&actor.tenant, &actor.user)?;
-        if self.id.kind != ConversationKind::Group {
+        if !self.id.kind.has_roles() {
             return Err(Refusal::new(
                 ErrorCode::BadRequest,
                 "only the members of a group can change",
             ));
         }
         let changed = roles::change_members(
+            self.id.kind,
             &self.members,
             |member| member.role,
             &actor.user,
@@ -309,7 +310,7 @@ impl Conversation {
     ) -> Result<Decision, Refusal> {
         self.role_in_group(actor)?;
         let standing = |member: &Member| (member.role, member.joined_seq);
-        let left = roles::leave(&self.members, standing, &actor.user, self.head_seq)?;
+        let left = roles::leave(self.id.kind, &self.members, standing, &actor.user, self.head_seq)?;
         Ok(self.commit(moment, Event::MembersChanged(left)))
     }
 

@@ -3,7 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use wire::{ConversationId, Epoch, UserId};
+use wire::limits::SIGNAL_MEMBERS;
+use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use super::{Conversation, Facts, Member};
 use crate::directory::PeopleIndex;
@@ -25,6 +26,12 @@ impl Conversation {
     #[must_use]
     pub fn members(&self) -> &BTreeMap<UserId, Member> {
         &self.members
+    }
+
+    /// Whether members hear of each other's typing and reading.
+    #[must_use]
+    pub fn shares_signals(&self) -> bool {
+        self.id.kind != ConversationKind::Channel && self.members.len() <= SIGNAL_MEMBERS
     }
 
     /// Number of its last message; 0 before the first.

@@ -10,12 +10,13 @@ use std::collections::BTreeMap;
 
 use wire::change::{Event, Invite, InvitesChanged, JoinPolicy, MembersChanged, Role};
 use wire::command::{Actor, Refusal};
-use wire::limits::{GROUP_MEMBERS, INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
-use wire::{ConversationKind, ErrorCode, InviteKey, UserId};
+use wire::limits::{INVITE_MS_MAX, INVITES, INVITES_PER_MEMBER};
+use wire::{ErrorCode, InviteKey, UserId};
 
 use super::{Conversation, Decision, Outcome};
 use crate::moving::DecisionContext;
 use crate::projection::InviteRow;
+use crate::roles;
 
 /// By number. Those that are over stay until their number is needed.
 #[derive(Clone, Debug, Default)]
@@ -136,10 +137,7 @@ impl Conversation {
         if !is_good(invite, self.ts_ms(moment)) {
             return Err(Refusal::new(ErrorCode::InviteExpired, "this invite has expired"));
         }
-        if self.members.len() >= GROUP_MEMBERS {
-            let message = format!("a group has at most {GROUP_MEMBERS} members");
-            return Err(Refusal::new(ErrorCode::TooLarge, message));
-        }
+        roles::check_size(self.id.kind, self.members.len() + 1)?;
         Ok(self.commit(moment, Event::MembersChanged(self.joined_by(&actor.user, invite))))
     }
 
@@ -161,7 +159,7 @@ impl Conversation {
         actor: &Actor,
         key: Option<InviteKey>,
     ) -> Result<Decision, Refusal> {
-        if self.id.kind != ConversationKind::Group || self.facts_for(&actor.tenant).is_err() {
+        if !self.id.kind.has_roles() || self.facts_for(&actor.tenant).is_err() {
             return Err(no_invite());
         }
         let is_admin =
@@ -196,7 +194,7 @@ impl Conversation {
     /// invite is revoked since (R7).
     pub(super) fn recover_joined(&self, user: &UserId, invite: &Invite) -> Option<MembersChanged> {
         let known = self.invites.find(&invite.key).filter(|known| !known.revoked)?;
-        let has_room = self.members.len() < GROUP_MEMBERS;
+        let has_room = roles::check_size(self.id.kind, self.members.len() + 1).is_ok();
         (has_room && !self.members.contains_key(user)).then(|| self.joined_by(user, known))
     }
 

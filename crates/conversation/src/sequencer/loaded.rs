@@ -1,9 +1,12 @@
 //! What a store says of a conversation.
 
-use smol_str::SmolStr;
-use wire::change::Setting;
-use wire::{ConversationId, Position};
+use std::collections::BTreeMap;
 
+use smol_str::SmolStr;
+use wire::change::{Role, Setting};
+use wire::{ConversationId, Position, UserId};
+
+use super::Member;
 use crate::moving::Location;
 use crate::projection::{
     ActivityRow, BlockRow, ConfiguredRow, FactsRow, HeadRow, HomeRow, InboxRow, InviteRow,
@@ -19,7 +22,7 @@ pub struct LoadedConversation {
     pub facts: Option<FactsRow>,
     pub head: Option<HeadRow>,
     pub last_message: Option<LastMessageRow>,
-    /// Members, perhaps with some who have left.
+    /// Members, perhaps with some who have left. Those of a channel come as [`LoadedSegment`]s.
     pub members: Vec<MemberRow>,
     pub roles: Vec<RoleRow>,
     /// For a user stream: its inbox, conversations that were left included.
@@ -86,8 +89,39 @@ impl LoadedConversation {
         let wishes = wishes.chain(self.listed.iter().map(|row| row.at));
         let all = one.into_iter().flatten().chain(members).chain(notes);
         let all = all.chain(settings).chain(wishes);
-        // Rows of old versions do not say, and are from before regions could be lost.
-        let mut said = all.filter(|at| *at != Position::default());
-        said.all(|at| location.row_counts(at, starts) == Some(true))
+        all_count(all, &location, starts)
     }
+}
+
+/// The members of a channel in one [segment](crate::channel::segment_of).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct LoadedSegment {
+    /// Perhaps with some who have left.
+    pub members: Vec<MemberRow>,
+    pub roles: Vec<RoleRow>,
+}
+
+impl LoadedSegment {
+    /// See [`LoadedConversation::counts`].
+    #[must_use]
+    pub fn counts(&self, location: &Location, starts: &Starts) -> bool {
+        let members = self.members.iter().map(|row| row.at);
+        all_count(members.chain(self.roles.iter().map(|row| row.at)), location, starts)
+    }
+
+    /// Those who are members now.
+    pub(super) fn present(self) -> impl Iterator<Item = (UserId, Member)> {
+        let raised = self.roles.into_iter().filter(|row| row.role != Role::Member);
+        let role_of: BTreeMap<UserId, Role> = raised.map(|row| (row.user, row.role)).collect();
+        self.members.into_iter().filter(|row| !row.gone).map(move |row| {
+            let role = role_of.get(&row.user).copied().unwrap_or(Role::Member);
+            (row.user, Member { role, joined_seq: row.joined_seq })
+        })
+    }
+}
+
+fn all_count(rows: impl Iterator<Item = Position>, location: &Location, starts: &Starts) -> bool {
+    // Rows of old versions do not say, and are from before regions could be lost.
+    let mut said = rows.filter(|at| *at != Position::default());
+    said.all(|at| location.row_counts(at, starts) == Some(true))
 }

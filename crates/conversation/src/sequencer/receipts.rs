@@ -2,7 +2,6 @@
 
 use wire::ConversationKind;
 use wire::command::Actor;
-use wire::limits::SIGNAL_MEMBERS;
 use wire::receipt::Receipt;
 use wire::signal::{Signal, Signalled};
 
@@ -19,7 +18,10 @@ impl Conversation {
         committed_seq: u64,
     ) -> Option<News> {
         let conversation = self.id();
+        // A channel keeps only what a reader's own badge needs.
+        let keeps_delivered = conversation.kind != ConversationKind::Channel;
         let may = conversation.kind != ConversationKind::User
+            && (said.read || keeps_delivered)
             && self.readable_by(&actor.tenant, &actor.user).is_ok();
         let said = Said { seq: said.seq.min(committed_seq), ..said };
         if !may || said.seq == 0 {
@@ -35,7 +37,7 @@ impl Conversation {
             seq: said.seq,
             private: read && said.private,
         };
-        let receipts: Vec<Receipt> = [(read, true), (of_device, false)]
+        let receipts: Vec<Receipt> = [(read, true), (of_device && keeps_delivered, false)]
             .into_iter()
             .filter(|(is_news, _)| *is_news)
             .map(|(_, read)| receipt(read))
@@ -45,7 +47,7 @@ impl Conversation {
         }
         let members = self.members().len();
         let private =
-            members > SIGNAL_MEMBERS || (said.read && said.private) || self.is_blocked(&actor.user);
+            !self.shares_signals() || (said.read && said.private) || self.is_blocked(&actor.user);
         // Whoever has read it has got it: that is not said twice.
         let signal = (read || delivered).then(|| Signal::Receipt { read, seq: said.seq, private });
         let signalled = signal.map(|signal| Signalled { conversation, user: user.clone(), signal });

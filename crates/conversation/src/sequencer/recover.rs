@@ -163,6 +163,7 @@ impl Conversation {
         let roles: Vec<(UserId, Role)> = raised.chain(&stranded.roles).cloned().collect();
         let wish = MembershipRequest { add: &add, remove: &stranded.removed, roles: &roles };
         let changed = roles::change_members(
+            self.id.kind,
             &self.members,
             |member| member.role,
             &stranded.by,
@@ -173,7 +174,8 @@ impl Conversation {
             // Whoever has left stays away, whoever else has gone since.
             Err(_) if stranded.removed == [stranded.by.clone()] => {
                 let standing = |member: &Member| (member.role, member.joined_seq);
-                roles::leave(&self.members, standing, &stranded.by, self.head_seq).ok()
+                roles::leave(self.id.kind, &self.members, standing, &stranded.by, self.head_seq)
+                    .ok()
             }
             changed => changed.ok()?,
         }

@@ -17,12 +17,17 @@ use crate::projection::SettingRow;
 use crate::roles;
 
 /// The settings that were ever changed, by kind, with the epoch in which each was decided.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct Settings(BTreeMap<u16, (Setting, Epoch)>);
 
 impl Settings {
-    pub(super) fn load(rows: Vec<SettingRow>) -> Self {
-        Self(rows.into_iter().map(|row| (row.setting.kind(), (row.setting, row.epoch))).collect())
+    pub(super) fn load(kind: ConversationKind, rows: Vec<SettingRow>) -> Self {
+        let at_birth = (kind == ConversationKind::Channel)
+            .then_some((Setting::PostPolicy(PostPolicy::Admins), Epoch(0)));
+        let mut settings = BTreeMap::new();
+        let changed = rows.into_iter().map(|row| (row.setting, row.epoch));
+        settings.extend(at_birth.into_iter().chain(changed).map(|set| (set.0.kind(), set)));
+        Self(settings)
     }
 
     pub(super) fn apply(&mut self, change: &Change, changed: &SettingsChanged) {
@@ -143,7 +148,7 @@ impl Conversation {
     /// The role of a member of this group.
     pub(super) fn role_in_group(&self, actor: &Actor) -> Result<Role, Refusal> {
         self.readable_by(&actor.tenant, &actor.user)?;
-        if self.id.kind != ConversationKind::Group {
+        if !self.id.kind.has_roles() {
             return Err(Refusal::new(ErrorCode::BadRequest, "this is not a group"));
         }
         Ok(self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role)

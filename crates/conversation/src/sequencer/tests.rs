@@ -1,4 +1,5 @@
 mod amend;
+mod channel;
 mod invites;
 mod person;
 mod pins;
@@ -115,7 +116,7 @@ fn ack(decision: &Decision) -> Ack {
 #[test]
 fn a_group_begins_with_its_creator_as_owner() {
     let group = group();
-    let view = group.view(REGION, None);
+    let view = group.view(REGION, None, None);
     assert_eq!((view.head_ver, view.head_seq, view.acting_region), (1, 0, REGION));
     assert_eq!(view.name.as_deref(), Some("tea"));
     let members: Vec<_> =
@@ -445,13 +446,14 @@ fn a_view_is_paged_by_user() {
     let mut big = Conversation::empty(id(ConversationKind::Group, [9; 16]));
     let members = (0..MEMBERS_PER_PAGE).map(|n| user(&format!("u{n:05}"))).collect();
     run(&mut big, "ann", UserCommand::CreateGroup { name: "all".into(), members });
-    let Answer::View { view, created: true } = big.answer(Outcome::View { created: true }, REGION)
+    let Answer::View { view, created: true } =
+        big.answer(Outcome::View { created: true }, REGION, None)
     else {
         panic!()
     };
     assert_eq!(view.members.len(), MEMBERS_PER_PAGE);
     let next = view.members_next.unwrap();
-    let rest = big.view(REGION, Some(&next));
+    let rest = big.view(REGION, None, Some(&next));
     assert_eq!((rest.members.len(), rest.members_next), (1, None));
 }
 

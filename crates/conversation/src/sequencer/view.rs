@@ -4,25 +4,32 @@ use std::ops::Bound;
 
 use wire::command::{Answer, Glimpse, InboxLine, MemberView, View};
 use wire::limits::MEMBERS_PER_PAGE;
-use wire::{ConversationId, Durability, RegionId, UserId};
+use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
 
-use super::{Conversation, Outcome};
+use super::{Conversation, Member, Outcome};
 
 impl Conversation {
-    /// The view for members, served by `acting`: one page of members, after `members_after`.
+    /// The view for `reader`, served by `acting`: one page of members, after `members_after`. A
+    /// channel shows the reader alone.
     #[must_use]
-    pub fn view(&self, acting: RegionId, members_after: Option<&UserId>) -> View {
+    pub fn view(
+        &self,
+        acting: RegionId,
+        reader: Option<&UserId>,
+        members_after: Option<&UserId>,
+    ) -> View {
+        let shown = |(user, member): (&UserId, &Member)| MemberView {
+            user_id: user.clone(),
+            role: member.role,
+            joined_seq: member.joined_seq,
+        };
+        if self.id.kind == ConversationKind::Channel {
+            let own = reader.and_then(|reader| self.members.get_key_value(reader));
+            return View { members: own.map(shown).into_iter().collect(), ..self.outline(acting) };
+        }
         let from = members_after.map_or(Bound::Unbounded, Bound::Excluded);
         let mut rest = self.members.range::<UserId, _>((from, Bound::Unbounded));
-        let members: Vec<MemberView> = rest
-            .by_ref()
-            .take(MEMBERS_PER_PAGE)
-            .map(|(user, member)| MemberView {
-                user_id: user.clone(),
-                role: member.role,
-                joined_seq: member.joined_seq,
-            })
-            .collect();
+        let members: Vec<MemberView> = rest.by_ref().take(MEMBERS_PER_PAGE).map(shown).collect();
         let more = rest.next().is_some();
         View {
             members_next: if more { members.last().map(|last| last.user_id.clone()) } else { None },
@@ -49,13 +56,13 @@ impl Conversation {
         }
     }
 
-    /// The answer, from the state as it is now.
+    /// The answer to a user, or to a node, from the state as it is now.
     #[must_use]
-    pub fn answer(&self, outcome: Outcome, acting: RegionId) -> Answer {
+    pub fn answer(&self, outcome: Outcome, acting: RegionId, to: Option<&UserId>) -> Answer {
         match outcome {
             Outcome::Ack(ack) => Answer::Ack(ack),
             Outcome::View { created } => {
-                Answer::View { view: Box::new(self.view(acting, None)), created }
+                Answer::View { view: Box::new(self.view(acting, to, None)), created }
             }
             Outcome::Noted => Answer::Noted,
             Outcome::Invited { expires_at_ms } => Answer::Invited { expires_at_ms },

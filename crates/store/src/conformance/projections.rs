@@ -37,11 +37,11 @@ pub(super) async fn cases(bench: &Bench<'_>) {
     a_scan_meets_what_was_born_in_a_shard_and_what_has_moved(bench).await;
 }
 
-fn user(name: &str) -> UserId {
+pub(super) fn user(name: &str) -> UserId {
     UserId::new(name).expect("a user id")
 }
 
-fn created(members: &[&str]) -> Event {
+pub(super) fn created(members: &[&str]) -> Event {
     let members = members.iter().map(|name| (user(name), Role::Member)).collect();
     let tenant = TenantId::new("demo").expect("a tenant");
     Event::Created(Created { tenant, name: Some("tea".into()), by: user("ann"), members })
@@ -60,12 +60,18 @@ fn message(seq: u64, sender: &str, body: &str) -> Event {
     })
 }
 
-fn change(id: ConversationId, ver: u64, event: Event) -> Recorded {
+pub(super) fn change(id: ConversationId, ver: u64, event: Event) -> Recorded {
     Change { conversation: id, ver, epoch: Epoch(1), ts_ms: 1000 + ver, event }.into()
 }
 
 /// A frame, projected.
-async fn put(store: &dyn Store, shard: ShardId, epoch: u64, slot: u64, changes: Vec<Recorded>) {
+pub(super) async fn put(
+    store: &dyn Store,
+    shard: ShardId,
+    epoch: u64,
+    slot: u64,
+    changes: Vec<Recorded>,
+) {
     let frame =
         LogFrame { epoch: Epoch(epoch), slot: Slot(slot), ts_ms: 1000, changes, receipts: vec![] };
     store.project(shard, project(&frame)).await.expect("projected");

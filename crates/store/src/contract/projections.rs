@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 use conversation::dedupe::Seen;
 use conversation::projection::{ChangeEntry, HeadRow, InboxRow, LastMessageRow, StampedRow};
-use conversation::sequencer::{LoadedConversation, LoadedMessage, Needed};
+use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
 use smol_str::SmolStr;
 use wire::change::Recorded;
 use wire::command::{Glimpse, MessageNotes};
@@ -70,6 +70,10 @@ pub trait Projections: Send + Sync {
         &self,
         id: ConversationId,
     ) -> Result<Option<LoadedConversation>, StoreError>;
+
+    /// The members of a channel in one of its [`CHANNEL_SEGMENTS`](wire::limits::CHANNEL_SEGMENTS).
+    /// [`Projections::conversation`] leaves them out.
+    async fn segment(&self, id: ConversationId, segment: u8) -> Result<LoadedSegment, StoreError>;
 
     /// The messages from `from_seq` to `to_seq`, both inclusive, oldest first, at most 16,384.
     async fn messages(

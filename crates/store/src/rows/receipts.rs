@@ -24,7 +24,7 @@ pub(super) async fn reads(
         };
         return found.into_iter().map(receipt).collect();
     };
-    let (partition, key) = (Partition::Conversation(id), ClusteringKey::User(user));
+    let (partition, key) = (Partition::of_member(id, &user), ClusteringKey::of_member(id, &user));
     let (cursor, receipt) = try_join(
         one::<ReadCursorRow>(rows, partition.clone(), key.clone()),
         one::<ReadReceiptRow>(rows, partition, key),

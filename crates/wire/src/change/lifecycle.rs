@@ -28,7 +28,7 @@ impl Created {
     #[must_use]
     pub fn creator_role(kind: ConversationKind) -> Role {
         match kind {
-            ConversationKind::Group => Role::Owner,
+            ConversationKind::Group | ConversationKind::Channel => Role::Owner,
             ConversationKind::Direct | ConversationKind::User | ConversationKind::People => {
                 Role::Member
             }

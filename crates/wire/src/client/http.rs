@@ -51,6 +51,9 @@ pub struct CreateGroup {
     /// Besides the caller.
     #[serde(default)]
     pub members: Vec<String>,
+    /// `group` or `channel`; when absent, a group.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kind: Option<ConversationKind>,
     /// By name; when absent, the nearest in the tenant's zone.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home_region: Option<String>,

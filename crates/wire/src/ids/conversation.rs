@@ -21,6 +21,19 @@ pub enum ConversationKind {
     /// The people of a tenant whose names begin with one letter. Nobody is in it, and no client
     /// sees it.
     People,
+    /// A group for many readers, who do not see each other.
+    Channel,
+}
+
+impl ConversationKind {
+    /// Whether it has a name, roles, settings and invite links: a group, or a channel.
+    #[must_use]
+    pub fn has_roles(self) -> bool {
+        match self {
+            Self::Group | Self::Channel => true,
+            Self::Direct | Self::User | Self::People => false,
+        }
+    }
 }
 
 /// A conversation. Carries the zone, the durability class, the birth region and the birth shard, so
@@ -66,6 +79,7 @@ impl ConversationId {
             ConversationKind::Direct => 1,
             ConversationKind::User => 2,
             ConversationKind::People => 3,
+            ConversationKind::Channel => 4,
         };
         let class = match self.shard.durability {
             Durability::Region => 0u8,
@@ -95,6 +109,7 @@ impl ConversationId {
             1 => ConversationKind::Direct,
             2 => ConversationKind::User,
             3 => ConversationKind::People,
+            4 => ConversationKind::Channel,
             _ => return Err(err("unknown kind")),
         };
         let durability =

@@ -98,6 +98,7 @@ async fn one(
             let members: Vec<UserId> = everyone.map(|one| one.user.clone()).collect();
             let request = CreateGroup {
                 name: name.clone(),
+                kind: None,
                 members: members
                     .iter()
                     .filter(|member| *member != maker)

@@ -44,7 +44,7 @@ fn an_invite_lets_in_as_many_as_it_says_and_counts_nobody_twice() {
     run(&mut group, "dan", join(1));
     assert_eq!(run(&mut group, "dan", join(1)), already, "a retry of the last use");
     assert_eq!(code(run(&mut group, "eve", join(1))), ErrorCode::InviteUsedUp);
-    let members = group.view(REGION, None).members;
+    let members = group.view(REGION, None, None).members;
     assert!(members.iter().any(|it| it.user_id == user("dan") && it.role == Role::Member));
 }
 

@@ -33,7 +33,7 @@ fn admins_change_what_holds_for_a_group_and_only_what_changed_is_said() {
     let decision = run(&mut group, "ann", set(wish.clone()));
     let said = [Setting::Name("Tee".into()), Setting::Topic("green".into())];
     assert_eq!(changed(&decision).settings, said, "the last wish counts, what was so is left out");
-    let view = group.view(REGION, None);
+    let view = group.view(REGION, None, None);
     assert_eq!((view.name.as_deref(), view.settings), (Some("Tee"), said.to_vec()));
     let again = run(&mut group, "ann", set(wish));
     assert_eq!(again, Decision::Already(Outcome::View { created: false }));
@@ -147,7 +147,7 @@ fn who_leaves_is_out_and_the_group_keeps_an_owner() {
     let mut group = group();
     run(&mut group, "ann", UserCommand::Leave);
     assert_eq!(code(run(&mut group, "ann", UserCommand::Leave)), ErrorCode::NotAMember);
-    let members = group.view(REGION, None).members;
+    let members = group.view(REGION, None, None).members;
     assert_eq!((members.len(), members[0].role), (1, Role::Owner));
     let mut direct = Conversation::empty(id(
         ConversationKind::Direct,

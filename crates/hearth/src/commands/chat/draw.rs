@@ -138,7 +138,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model) {
         ])
     };
     let lines: Vec<_> = room.members.values().take(area.height.into()).map(line).collect();
-    let title = format!("{} members", room.members.len());
+    let title = format!("{} members", room.member_count);
     frame.render_widget(
         Paragraph::new(lines).block(Block::new().borders(Borders::LEFT).title(title)),
         area,

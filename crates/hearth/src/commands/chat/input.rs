@@ -1,5 +1,6 @@
 //! What an entered text means.
 
+use wire::ConversationKind;
 use wire::client::request::PresenceChoice;
 
 /// What the user wants.
@@ -9,8 +10,9 @@ pub(super) enum Input {
     Nothing,
     /// Send this.
     Say(String),
-    /// A new group.
+    /// A new group or channel.
     New {
+        kind: ConversationKind,
         name: String,
         members: Vec<String>,
     },
@@ -79,6 +81,7 @@ pub(super) enum Input {
 /// Shown by `/help`.
 pub(super) const HELP: &[&str] = &[
     "/new NAME [USER…]  make a group and go there",
+    "/channel NAME      make a channel: you write, and many read",
     "/direct USER       talk to one person",
     "/edit TEXT         your last message says this instead",
     "/delete [TEXT]     delete your last message, or your last one with this text",
@@ -132,7 +135,12 @@ impl Input {
         let verb = words.next().unwrap_or_default();
         let rest: Vec<String> = words.collect();
         match (verb.as_str(), rest.as_slice()) {
-            ("new", [name, members @ ..]) => Self::New {
+            ("new" | "channel", [name, members @ ..]) => Self::New {
+                kind: if verb == "new" {
+                    ConversationKind::Group
+                } else {
+                    ConversationKind::Channel
+                },
                 name: name.clone(),
                 members: members.iter().map(|user| bare(user)).collect(),
             },
@@ -210,7 +218,11 @@ mod tests {
         assert_eq!(Input::parse(" hi there \n"), Input::Say(" hi there ".into()));
         assert_eq!(Input::parse("//etc/hosts"), Input::Say("/etc/hosts".into()));
         assert_eq!(Input::parse("/quit\nnow"), Input::Say("/quit\nnow".into()));
-        let new = Input::New { name: "plans".into(), members: vec!["bob".into(), "cid".into()] };
+        let new = Input::New {
+            kind: ConversationKind::Group,
+            name: "plans".into(),
+            members: vec!["bob".into(), "cid".into()],
+        };
         assert_eq!(Input::parse("/new plans @bob cid"), new);
         assert_eq!(Input::parse("/direct @bob"), Input::Direct("bob".into()));
         assert_eq!(Input::parse("/away"), Input::Presence(PresenceChoice::Away));

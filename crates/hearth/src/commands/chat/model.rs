@@ -64,6 +64,8 @@ pub(super) struct Room {
     /// As it is called here: `#plans`, `@bob`.
     pub(super) title: String,
     pub(super) members: BTreeMap<String, MemberPayload>,
+    /// More than are listed in a channel, and in a large group.
+    pub(super) member_count: u32,
     pub(super) acting_region: String,
     /// The highest that was seen. A higher one may mean another acting region.
     epoch: u64,

@@ -203,8 +203,9 @@ impl Talk {
             Input::Say(text) => self.say(text),
             Input::Edit(_) | Input::Delete(_) | Input::React { .. } => self.amend(input),
             Input::Reply(_) | Input::Answer(_) | Input::Thread(_) => self.reply(input),
-            Input::New { name, members } => self.open(move |http| async move {
-                http.create_group(&CreateGroup { name, members, ..CreateGroup::default() }).await
+            Input::New { kind, name, members } => self.open(move |http| async move {
+                let new = CreateGroup { kind: Some(kind), name, members, ..CreateGroup::default() };
+                http.create_group(&new).await
             }),
             Input::Direct(user) => {
                 self.open(move |http| async move { http.open_direct(&user).await })

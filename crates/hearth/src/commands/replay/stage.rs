@@ -33,7 +33,7 @@ pub(super) async fn set(
             name: file.name.clone(),
             members: batches.next().unwrap_or_default().to_vec(),
             home_region: Some(regions[n % regions.len()].clone()),
-            durability: None,
+            ..CreateGroup::default()
         };
         let made = http.create_group(&request).await;
         let group = made.with_context(|| format!("{}: its group could not be made", file.file))?;

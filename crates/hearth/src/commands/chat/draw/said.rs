@@ -77,7 +77,10 @@ impl Block<'_> {
                 let lines = wrap(&format!("* {text}"), width).into_iter();
                 lines.map(|line| Line::styled(line, dim())).collect()
             }
-            Self::Said(Shown { time, sender, body, delivery, replies_to, amendments, .. }, tick) => {
+            Self::Said(
+                Shown { time, sender, body, delivery, replies_to, amendments, .. },
+                tick,
+            ) => {
                 let read = matches!(tick, Some(Tick::Read { .. }));
                 let delivered = delivery.zip(*tick).map(|(durability, tick)| match tick {
                     Tick::Sent => format!("✓ {durability}"),

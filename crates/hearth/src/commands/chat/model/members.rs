@@ -30,6 +30,7 @@ impl Model {
         room.acting_region = harmless(&group.acting_region);
         room.epoch = room.epoch.max(group.epoch);
         room.durability = group.durability;
+        room.member_count = group.member_count;
         room.agreed(&group.settings);
         room.members =
             group.members.iter().map(|member| (member.user_id.clone(), member.clone())).collect();
@@ -65,6 +66,7 @@ impl Model {
             id,
             title,
             members: BTreeMap::new(),
+            member_count: 0,
             acting_region: String::new(),
             epoch: 0,
             durability: id.shard.durability,
@@ -88,6 +90,7 @@ impl Model {
         let room = &mut self.rooms[n];
         room.acting_region = harmless(&joined.acting_region);
         room.epoch = room.epoch.max(joined.epoch);
+        room.member_count = joined.member_count;
         room.agreed(&joined.settings);
         n
     }
@@ -96,6 +99,7 @@ impl Model {
     pub(in super::super) fn updated(&mut self, id: ConversationId, update: &UpdatedPayload) {
         let Some(room) = self.room_mut(id) else { return };
         room.epoch = room.epoch.max(update.epoch);
+        room.member_count = update.member_count.unwrap_or(room.member_count);
         if let Some(region) = &update.acting_region {
             room.acting_region = harmless(region);
         }

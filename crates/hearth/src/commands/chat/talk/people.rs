@@ -58,6 +58,12 @@ impl Talk {
     }
 
     pub(super) fn list_members(&mut self, members: &[MemberPayload]) {
+        if let Some(room) =
+            self.model.room().filter(|room| room.id.kind == wire::ConversationKind::Channel)
+        {
+            let told = format!("{} members; a channel does not list them", room.member_count);
+            return self.model.aside(told);
+        }
         let state = |member: &MemberPayload| self.model.presence_of(&member.user_id);
         let names: Vec<_> = members.iter().map(|member| words(member, state(member))).collect();
         self.model.aside(crate::text::harmless(&format!(

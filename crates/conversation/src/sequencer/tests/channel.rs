@@ -1,0 +1,81 @@
+use wire::change::{PostPolicy, Setting};
+use wire::limits::CHANNEL_MEMBERS;
+use wire::signal::Signal;
+
+use super::*;
+use crate::receipts::Said;
+
+/// `ann` owns it; `bob` and `cat` read.
+fn channel() -> Conversation {
+    let mut channel = Conversation::empty(id(ConversationKind::Channel, [7; 16]));
+    let members = vec![user("bob"), user("cat")];
+    run(&mut channel, "ann", UserCommand::CreateGroup { name: "news".into(), members });
+    channel
+}
+
+fn promote(name: &str) -> UserCommand {
+    UserCommand::ChangeMembers {
+        add: vec![],
+        remove: vec![],
+        roles: vec![(user(name), Role::Admin)],
+    }
+}
+
+#[test]
+fn only_admins_post_in_a_channel_until_they_say_otherwise() {
+    let mut channel = channel();
+    assert_eq!(code(run(&mut channel, "bob", send("b1", "hi"))), ErrorCode::Forbidden);
+    assert_eq!(ack(&run(&mut channel, "ann", send("a1", "hi"))).seq, 1);
+    let open = vec![Setting::PostPolicy(PostPolicy::All)];
+    run(&mut channel, "ann", UserCommand::ChangeSettings(open));
+    assert_eq!(ack(&run(&mut channel, "bob", send("b1", "hi"))).seq, 2);
+}
+
+#[test]
+fn a_reader_of_a_channel_learns_of_no_other() {
+    let mut channel = channel();
+    let view = channel.view(REGION, Some(&user("bob")), None);
+    let shown: Vec<_> = view.members.iter().map(|member| member.user_id.as_str()).collect();
+    assert_eq!((shown, view.member_count, view.members_next), (vec!["bob"], 3, None));
+    let [member, stranger] = ["cat", "eve"].map(|name| run(&mut channel, "bob", promote(name)));
+    assert_eq!(member, stranger, "a refusal does not tell who is in");
+}
+
+#[test]
+fn a_channel_keeps_a_read_cursor_for_its_user_alone() {
+    let mut channel = channel();
+    let mut say =
+        |read| channel.receive_receipt(&actor("bob"), Said { read, seq: 1, private: false }, 1);
+    assert_eq!(say(false), None);
+    let news = say(true).unwrap();
+    assert_eq!(news.receipts.iter().map(|it| it.read).collect::<Vec<_>>(), [true]);
+    assert_eq!(
+        news.signalled.unwrap().signal,
+        Signal::Receipt { read: true, seq: 1, private: true }
+    );
+}
+
+#[test]
+fn a_channel_goes_to_an_admin_and_never_to_a_reader() {
+    let mut channel = channel();
+    assert_eq!(code(run(&mut channel, "ann", UserCommand::Leave)), ErrorCode::BadRequest);
+    run(&mut channel, "ann", promote("cat"));
+    run(&mut channel, "ann", UserCommand::Leave);
+    assert_eq!(channel.members()[&user("cat")].role, Role::Owner);
+}
+
+#[test]
+fn a_channel_takes_a_million_members_and_no_more() {
+    let mut channel = channel();
+    let conversation = channel.id();
+    let row = |n| {
+        let user = user(&format!("u{n:07}"));
+        MemberRow { conversation, user, joined_seq: 1, gone: false, at: at(1, 1) }
+    };
+    let members = (channel.members().len() + 1..CHANNEL_MEMBERS).map(row).collect();
+    channel.load_segment(LoadedSegment { members, roles: Vec::new() });
+    let add =
+        |name| UserCommand::ChangeMembers { add: vec![user(name)], remove: vec![], roles: vec![] };
+    assert!(matches!(run(&mut channel, "ann", add("last")), Decision::Commit(_)));
+    assert_eq!(code(run(&mut channel, "ann", add("late"))), ErrorCode::TooLarge);
+}

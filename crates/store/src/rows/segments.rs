@@ -1,0 +1,44 @@
+//! The members of a channel, one segment at a time.
+
+use conversation::projection::{Partition, WholeRow};
+use conversation::sequencer::LoadedSegment;
+use futures_util::future::try_join;
+use wire::ConversationId;
+
+use super::{Rows, read};
+use crate::contract::StoreError;
+
+/// Rows of one read. Other reads of the store get their turn between two.
+pub(crate) const PAGE_ROWS: usize = 1_024;
+
+pub(super) async fn load(
+    rows: &impl Rows,
+    id: ConversationId,
+    segment: u8,
+) -> Result<LoadedSegment, StoreError> {
+    let (members, roles) = try_join(all(rows, id, segment), all(rows, id, segment)).await?;
+    Ok(LoadedSegment { members, roles })
+}
+
+async fn all<T: WholeRow>(
+    rows: &impl Rows,
+    id: ConversationId,
+    segment: u8,
+) -> Result<Vec<T>, StoreError> {
+    let partition = Partition::segment(id, segment);
+    // No byte of UTF-8 is as high.
+    let (mut from, end) = (vec![segment], vec![segment, u8::MAX]);
+    let mut found = Vec::new();
+    loop {
+        let page = rows.between(T::KIND, &partition, [from, end.clone()], PAGE_ROWS).await?;
+        for value in &page {
+            found.push(read::<T>(rows, value)?);
+        }
+        match found.last() {
+            Some(last) if page.len() == PAGE_ROWS => {
+                from = [last.key().to_bytes(), vec![0]].concat()
+            }
+            Some(_) | None => return Ok(found),
+        }
+    }
+}

@@ -1,0 +1,115 @@
+//! A channel of 100,000 readers (or `HEARTH_READERS`) over three regions with four edges each. The
+//! control is a channel of only the readers who are connected.
+
+use std::time::{Duration, Instant};
+
+use hearth_stories::mesh::{Mesh, load_world};
+use hearth_stories::{eventually_within, http};
+use serde_json::{Value, json};
+
+use crate::wires::Wire;
+use crate::{median, people};
+
+const READERS: usize = 100_000;
+const CONNECTED: usize = 6_000;
+const MESSAGES: u32 = 20;
+/// Readers that one admin adds: more would pass their hourly limit.
+const PER_ADMIN: usize = 50_000;
+const CROSSINGS: &str = "hearth_feed_crossings_total{kind=\"conversations\"}";
+
+#[tokio::main(flavor = "current_thread")]
+pub(crate) async fn run() {
+    let readers = std::env::var("HEARTH_READERS").map_or(READERS, |n| n.parse().unwrap());
+    println!("channel: {readers} readers, {CONNECTED} connected; {}", crate::machine());
+    let world = tempfile::NamedTempFile::new().unwrap();
+    let text = load_world("three-regions").replace("[[region]]\n", "[[region]]\nedges = 4\n");
+    std::fs::write(world.path(), text).unwrap();
+    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let regions = mesh.regions();
+    let (home, admin) = (mesh.edge(&regions[0]), mesh.admin(&regions[0]));
+    let owner = mesh.token("admin-0");
+    let small = fill(&mesh, &owner, CONNECTED).await;
+    let large = fill(&mesh, &owner, readers).await;
+
+    let edges = http::get(&home, "/v1/config", &owner).await.body["edges"].take();
+    let edges = edges.as_array().unwrap().iter().map(|edge| edge["url"].as_str().unwrap());
+    let open = |(n, edge)| Wire::open(edge, &people::token(mesh.dir(), &format!("reader-{n}")));
+    let mut wires: Vec<Wire> = (0..CONNECTED).zip(edges.cycle()).map(open).collect();
+    for (name, channel) in [("control", &small), ("channel", &large)] {
+        wires.iter_mut().for_each(|wire| wire.send(r#"{"type":"ping"}"#));
+        let (before, mut times_ms) = (http::counter(&admin, CROSSINGS).await, Vec::new());
+        for n in 0..MESSAGES {
+            let begun = Instant::now();
+            say(&home, &owner, channel, n).await;
+            wires.iter_mut().for_each(hear);
+            times_ms.push(begun.elapsed().as_secs_f64() * 1_000.0);
+        }
+        let crossings = http::counter(&admin, CROSSINGS).await - before;
+        println!(
+            "  {name}: the last reader has a message after {:.0} ms; {:.2} ocean crossings each",
+            median(times_ms),
+            crossings as f64 / f64::from(MESSAGES)
+        );
+    }
+    drop(wires);
+
+    mesh.must(&["region", "kill", &regions[0]]);
+    let (begun, away) = (Instant::now(), mesh.edge(&regions[1]));
+    let pause = async |channel| {
+        say(&away, &owner, channel, MESSAGES).await;
+        begun.elapsed()
+    };
+    let (control, channel) = tokio::join!(pause(&small), pause(&large));
+    println!("  home killed: the next ack after {channel:.1?}, in the control after {control:.1?}");
+}
+
+/// A new channel with so many readers, once the last of them has it in their inbox.
+async fn fill(mesh: &Mesh, owner: &str, readers: usize) -> String {
+    let (begun, home) = (Instant::now(), mesh.edge(&mesh.regions()[0]));
+    let made = post(&home, "/v1/groups", owner, json!({"name": "news", "kind": "channel"})).await;
+    let id = made["conversation_id"].as_str().unwrap();
+    let members = format!("/v1/groups/{id}/members");
+    let names: Vec<_> = (0..readers).map(|n| format!("reader-{n}")).collect();
+    for (n, share) in (1..).zip(names.chunks(PER_ADMIN)) {
+        let admin = format!("admin-{n}");
+        post(&home, &members, owner, json!({"add": [admin], "roles": {&admin: "admin"}})).await;
+        let admin = mesh.token(&admin);
+        for some in share.chunks(1_000) {
+            post(&home, &members, &admin, json!({"add": some})).await;
+        }
+    }
+    let (added, last) = (begun.elapsed(), mesh.token(&names[readers - 1]));
+    eventually_within(Duration::from_secs(900), "the last reader's inbox", || async {
+        http::get(&home, "/v1/inbox", &last).await.body.to_string().contains(id).then_some(())
+    })
+    .await;
+    println!(
+        "  {readers} added in {added:.1?}, in all inboxes after {:.1?}; the mesh takes {} MiB",
+        begun.elapsed(),
+        mesh.memory_bytes() >> 20
+    );
+    id.to_owned()
+}
+
+async fn post(edge: &str, path: &str, token: &str, body: Value) -> Value {
+    let answer = http::post(edge, path, token, body).await;
+    assert!(answer.status < 300, "{}", answer.body);
+    answer.body
+}
+
+async fn say(edge: &str, token: &str, channel: &str, n: u32) {
+    let send = json!({"conversation_id": channel, "client_msg_id": format!("m{n}"), "body": "hi"});
+    post(edge, "/v1/messages", token, send).await;
+}
+
+/// Waits for the next message.
+fn hear(wire: &mut Wire) {
+    let mut has_heard = false;
+    loop {
+        wire.drain(|text| has_heard |= text.windows(11).any(|window| window == b"message.new"));
+        if has_heard {
+            return;
+        }
+        std::thread::sleep(Duration::from_millis(1));
+    }
+}

@@ -1,0 +1,106 @@
+//! Channels: few write, many read, and the readers do not see each other.
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+use crate::{group, make_group};
+
+async fn post(edge: &str, token: &str, conversation: &str, id: &str) -> http::Answer {
+    let send = json!({"conversation_id": conversation, "client_msg_id": id, "body": id});
+    http::post(edge, "/v1/messages", token, send).await
+}
+
+async fn change(edge: &str, token: &str, channel: &str, change: Value) {
+    let changed = http::post(edge, &format!("/v1/groups/{channel}/members"), token, change).await;
+    assert_eq!(changed.status, 200, "{}", changed.body);
+}
+
+/// Waits until the first line of an inbox is this conversation, with so many unread.
+async fn is_first(edge: &str, token: &str, conversation: &str, unread: u64) {
+    eventually("the first line of the inbox", || async {
+        let first = &http::get(edge, "/v1/inbox?limit=1", token).await.body["conversations"][0];
+        (first["conversation_id"] == conversation && first["unread"] == unread).then_some(())
+    })
+    .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn readers_of_a_channel_get_its_messages_and_learn_nothing_of_each_other() {
+    let mesh = Mesh::up();
+    let (near, far) = (mesh.edge(&mesh.regions()[0]), mesh.edge(&mesh.regions()[2]));
+    let [ann, bob, cat] = ["ann", "bob", "cat"].map(|user| mesh.token(user));
+    let news = json!({"name": "news", "kind": "channel", "members": ["bob", "cat"]});
+    let news = make_group(&near, &ann, news).await;
+    for reader in [&bob, &cat] {
+        is_first(&far, reader, &news, 0).await;
+    }
+    for name in ["tea", "cake"] {
+        is_first(&far, &bob, &group(&near, &ann, name, &["bob"]).await, 0).await;
+    }
+    let view = http::get(&far, &format!("/v1/groups/{news}"), &bob).await.body;
+    assert_eq!(view["members"], json!([{"user_id": "bob", "role": "member", "joined_seq": 1}]));
+    assert_eq!((&view["member_count"], &view["post_policy"]), (&json!(3), &json!("admins")));
+    assert_eq!(post(&far, &bob, &news, "b1").await.code(), "forbidden");
+
+    let (mut phone, mut desk) =
+        (Socket::session(&far, &bob).await, Socket::session(&near, &bob).await);
+    let mut other = Socket::session(&near, &cat).await;
+    assert_eq!(post(&near, &ann, &news, "a1").await.status, 201);
+    assert_eq!(other.next_of("message.new").await["payload"]["body"], "a1");
+    is_first(&far, &bob, &news, 1).await;
+    for (kind, payload) in [
+        ("typing.send", json!({"state": "start"})),
+        ("receipt.send", json!({"kind": "read", "seq": 1})),
+    ] {
+        phone
+            .send(json!({"type": kind, "conversation_id": news, "payload": payload}))
+            .await
+            .unwrap();
+    }
+    assert_eq!(desk.next_of("receipt").await["payload"]["seq"], 1, "their own devices hear of it");
+    is_first(&far, &bob, &news, 0).await;
+    let receipts = http::get(&far, &format!("/v1/conversations/{news}/receipts?seq=1"), &cat).await;
+    assert!(receipts.status == 200 && !receipts.body.to_string().contains("bob"), "{receipts:?}");
+
+    change(&near, &ann, &news, json!({"add": ["dan"], "roles": {"bob": "admin"}})).await;
+    let promoted = phone.next_of("conversation.updated").await;
+    assert_eq!(promoted["payload"]["roles"], json!({"bob": "admin"}));
+    let next = other.next_where("any frame", |_| true).await;
+    let epoch = &promoted["payload"]["epoch"];
+    assert_eq!(next["payload"], json!({"ver": 3, "epoch": epoch, "member_count": 4}));
+    let changes = http::get(&far, &format!("/v1/conversations/{news}/changes"), &cat).await.body;
+    assert!(changes["ver"] == 3 && !changes.to_string().contains("\"bob\""), "{changes}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_channel_larger_than_any_group_keeps_its_members_over_a_move_and_a_lost_region() {
+    let mesh = Mesh::for_load("three-regions");
+    let regions = mesh.regions();
+    let edge = mesh.edge(&regions[0]);
+    let [ann, bob, cat] = ["ann", "bob", "cat"].map(|user| mesh.token(user));
+    let news = json!({"name": "news", "kind": "channel", "members": ["bob", "cat"]});
+    let news = make_group(&edge, &ann, news).await;
+    is_first(&edge, &bob, &news, 0).await;
+    for thousand in 0..10 {
+        let readers: Vec<_> = (0..1_000).map(|n| format!("reader-{thousand}-{n}")).collect();
+        change(&edge, &ann, &news, json!({"add": readers})).await;
+    }
+    let last = mesh.token("reader-9-999");
+    is_first(&edge, &last, &news, 0).await;
+    let mut reader = Socket::session(&edge, &bob).await;
+    change(&edge, &ann, &news, json!({"remove": ["cat"], "roles": {"reader-9-999": "admin"}}))
+        .await;
+    post(&edge, &ann, &news, "a1").await;
+    let next = reader.next_where("any frame", |_| true).await;
+    assert_eq!(next["type"], "message.new", "so many are not told that one has gone");
+
+    mesh.must(&["conversation", "move", &news, "--to", &regions[1]]);
+    mesh.must(&["region", "kill", &regions[1]]);
+    assert_eq!(post(&edge, &last, &news, "l1").await.body["seq"], 2);
+    assert_eq!(reader.next_of("message.new").await["payload"]["body"], "l1");
+    let path = format!("/v1/groups/{news}");
+    assert_eq!(http::get(&edge, &path, &bob).await.body["member_count"], 10_002);
+    assert_eq!(http::get(&edge, &path, &cat).await.code(), "not_a_member");
+}
