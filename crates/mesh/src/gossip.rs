@@ -20,6 +20,7 @@ pub(crate) mod fuzzing;
 pub(crate) mod handle;
 mod member;
 mod pool;
+mod view;
 
 use std::sync::Arc;
 use std::time::Duration;

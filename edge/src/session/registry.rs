@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use super::state::Session;
 use crate::shared::Shared;
-use crate::shedding::Delays;
+use crate::shedding::delays::Delays;
 
 /// Parts that the sessions are spread over, each with its own lock.
 const PARTS: usize = 32;

@@ -1,0 +1,73 @@
+//! One view of who lives, from the two pools.
+
+use std::collections::BTreeMap;
+
+use wire::NodeId;
+
+use super::member::Member;
+use crate::membership::{Membership, NodeState};
+
+impl Membership {
+    /// What this node publishes, from the members of both pools. A node that was believed dead again
+    /// and again numbers itself anew, and only in the pool where that happened. So the number is that
+    /// of the pool that all nodes are in: those of its own region must not see another one.
+    pub(super) fn of<'a>(
+        me: &'a Member,
+        region: impl Iterator<Item = &'a Member>,
+        wide: impl Iterator<Item = &'a Member>,
+    ) -> Self {
+        let wide: BTreeMap<&NodeId, &Member> =
+            wide.chain([me]).map(|member| (&member.node, member)).collect();
+        let near = region.filter(|member| member.node != me.node);
+        let elsewhere = wide.values().copied();
+        let elsewhere = elsewhere.filter(|member| member.node.region != me.node.region);
+        let state = |member: &Member| NodeState {
+            draining: member.draining,
+            addr: member.addr,
+            incarnation: wide.get(&member.node).map_or(member.incarnation, |it| it.incarnation),
+        };
+        let living = near.chain(elsewhere).chain([me]);
+        Self { nodes: living.map(|member| (member.node.clone(), state(member))).collect() }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::SocketAddr;
+
+    use super::*;
+
+    fn member(node: &str, incarnation: u64) -> Member {
+        let addr = SocketAddr::from(([127, 0, 0, 1], 1));
+        Member { incarnation, ..Member::unknown(node.parse().unwrap(), addr) }
+    }
+
+    /// What the simulator found (seeds 6 and 23, two edges a region): each took the other one for the
+    /// edge that had run longest.
+    #[test]
+    fn all_nodes_see_the_same_number_of_a_start_that_was_believed_dead_in_one_pool() {
+        let region = [member("r1/edge/1", 10), member("r1/edge/2", 11)];
+        let wide = [member("r1/edge/1", 20), member("r1/edge/2", 21), member("r2/edge/1", 5)];
+        let seen_by = |me: usize| {
+            let others = |all: &'static [usize]| all.iter().copied().filter(move |n| *n != me);
+            let near = others(&[0, 1]).filter(|_| me < 2).map(|n| &region[n]);
+            Membership::of(&wide[me], near, others(&[0, 1, 2]).map(|n| &wide[n]))
+        };
+        let numbers = |seen: &Membership| {
+            seen.nodes.values().map(|state| state.incarnation).collect::<Vec<_>>()
+        };
+        for me in 0..3 {
+            assert_eq!(numbers(&seen_by(me)), [20, 21, 5], "{}", wide[me].node);
+        }
+    }
+
+    #[test]
+    fn who_lives_in_the_own_region_is_believed_its_gossip() {
+        let (me, mate, dead) =
+            (member("r1/core/1", 1), member("r1/core/2", 2), member("r1/core/3", 3));
+        let far = member("r2/core/1", 4);
+        let seen = Membership::of(&me, [&mate].into_iter(), [&dead, &far].into_iter());
+        let lives = |member: &Member| seen.is_alive(&member.node);
+        assert_eq!([&me, &mate, &dead, &far].map(lives), [true, true, false, true]);
+    }
+}

@@ -1,0 +1,47 @@
+//! From the measured delay to all parts of the edge that shed something.
+
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+
+use conversation::overload::{Overload, Work};
+
+use crate::shared::Shared;
+
+/// Decides what is shed, as told several times a second.
+pub(crate) struct Delays {
+    overload: Overload,
+    delay: metrics::Gauge,
+    shed: metrics::Gauge,
+}
+
+impl Delays {
+    pub(crate) fn new(shared: &Shared) -> Self {
+        let edge = shared.node.to_string();
+        Self {
+            overload: Overload::new(Work::ALL, shared.now_ms()),
+            delay: metrics::gauge!("hearth_edge_delay_seconds", "edge" => edge.clone()),
+            shed: metrics::gauge!("hearth_edge_shed_kinds", "edge" => edge),
+        }
+    }
+
+    /// A task runs now that was due so long ago.
+    pub(crate) fn note(&mut self, shared: &Shared, late: Duration) {
+        let now_ms = shared.now_ms();
+        self.overload.waited(late, now_ms);
+        let (shed, delay) = (self.overload.shed(), self.overload.delay());
+        shared.shedding.shed.store(shed.len(), Ordering::Relaxed);
+        shared.rates.set_scarce(shed.contains(&Work::Messages));
+        let is_open = !shed.contains(&Work::Connections);
+        shared.starts.look(delay, is_open, tokio::time::Instant::now());
+        self.delay.set(delay.as_secs_f64());
+        self.shed.set(shed.len() as f64);
+        if self.overload.take_report(now_ms) {
+            let delay_ms = delay.as_millis();
+            if shed.is_empty() {
+                tracing::info!(edge = %shared.node, delay_ms, "work does not wait any more, nothing is shed");
+            } else {
+                tracing::warn!(edge = %shared.node, delay_ms, ?shed, "work waits too long, shedding some of it");
+            }
+        }
+    }
+}
