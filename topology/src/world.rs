@@ -149,6 +149,17 @@ pub struct IdentityProvider {
     pub issuer: String,
     /// Its public keys.
     pub jwks: Jwks,
+    /// How a page signs users in there; none: pages are not told of this provider.
+    pub client: Option<PublicClient>,
+}
+
+/// An OAuth client without a secret (RFC 6749, section 2.1). Anybody may know all of it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct PublicClient {
+    pub client_id: String,
+    pub scopes: Vec<String>,
+    /// Without it many providers make no token for Hearth's audience (RFC 8707).
+    pub resource: Option<String>,
 }
 
 /// A set of public keys (RFC 7517).

@@ -8,7 +8,11 @@ use axum::extract::{FromRequest as _, Request, State};
 use http::header::ORIGIN;
 use http::{HeaderValue, Uri};
 use runtime::clock::unix_ms;
-use wire::client::http::{ConfigResponse, DevTokenRequest, DevTokenResponse, EdgeEntry};
+use topology::world::PublicClient;
+use wire::client::http::{
+    ConfigResponse, DevTokenRequest, DevTokenResponse, EdgeEntry, IssuerEntry,
+};
+use wire::version::Feature;
 use wire::{ErrorCode, TenantId};
 
 use super::extract::{Json, Nothing, Parameters, user_id};
@@ -19,6 +23,16 @@ use crate::shared::Shared;
 /// A development token is good for so long, seconds.
 const DEV_TOKEN_S: u64 = 3_600;
 
+/// What clients may offer their users, once every node has the feature beside it.
+const FEATURES: [(Feature, &[&str]); 6] = [
+    (Feature::Amendments, &["edits", "reactions"]),
+    (Feature::Signals, &["typing", "receipts"]),
+    (Feature::Groups, &["threads", "pins", "invites"]),
+    (Feature::People, &["profiles", "blocks"]),
+    (Feature::Presence, &["presence", "resume"]),
+    (Feature::Channels, &["channels"]),
+];
+
 /// Where the edges are. Anybody may know: whom they serve, they decide by the token.
 pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
@@ -28,10 +42,17 @@ pub(super) async fn config(
     let edges = (shared.edges)().into_iter();
     let edges =
         edges.map(|(region, url)| EdgeEntry { region: shared.world.region_name(region), url });
+    let issuers = shared.world.sign_ins().into_iter().map(|(tenant, (issuer, client))| {
+        let PublicClient { client_id, scopes, resource } = client;
+        IssuerEntry { name: tenant.to_string(), issuer, client_id, scopes, resource }
+    });
+    let features = FEATURES.iter().filter(|(needs, _)| shared.route.mesh.lacking(*needs).is_none());
     Ok(Out(ConfigResponse {
         region: shared.region_name.clone(),
         edges: edges.collect(),
         dev_login: shared.dev_login.is_some(),
+        issuers: issuers.collect(),
+        features: features.flat_map(|(_, names)| *names).map(ToString::to_string).collect(),
     }))
 }
 

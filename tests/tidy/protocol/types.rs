@@ -323,6 +323,7 @@ round_trips! {
     http::ConfigResponse, http::EdgeEntry, http::DevTokenRequest, http::DevTokenResponse,
     http::DevicesResponse, http::DeviceView, http::LastEntry, http::ReceiptsResponse,
     http::ReceiptsEntry, http::DeviceReceipt, http::ChangeSettings, http::CreateInvite,
+    http::IssuerEntry,
     http::InviteResponse, http::ChangesResponse, person::UserPayload, person::MePayload,
     person::UserSettingsPayload, person::PatchMe, person::PatchUserSettings,
     person::UsersResponse, person::BlocksResponse, person::BlockedPayload,

@@ -131,6 +131,24 @@ pub const FIELDS: &[Field] = &[
         "The issuer's public keys (RFC 7517), relative to this file.",
     ),
     may("tenant", "jwks", r#"'{"keys":[]}'"#, "The issuer's public keys, here."),
+    may(
+        "tenant",
+        "client_id",
+        r#""hearth-web""#,
+        "The public client with which pages sign in at the issuer. `GET /v1/config` then names the tenant to anybody.",
+    ),
+    may(
+        "tenant",
+        "scopes",
+        r#""openid offline_access""#,
+        "What that client asks for; `openid` when left out.",
+    ),
+    may(
+        "tenant",
+        "resource",
+        r#""https://chat.example.org""#,
+        "The resource indicator that it sends (RFC 8707).",
+    ),
     or(
         "tenant",
         "known_members_only",

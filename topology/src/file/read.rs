@@ -48,10 +48,17 @@ pub(super) struct Tenant {
     pub(super) issuer: Option<At<String>>,
     pub(super) jwks_file: Option<At<String>>,
     pub(super) jwks: Option<At<String>>,
+    pub(super) client: PublicClient,
     pub(super) known_members_only: Option<bool>,
     pub(super) directory: Option<At<String>>,
     pub(super) limits: TenantLimits,
     pub(super) edit_window_s: Option<At<u32>>,
+}
+
+pub(super) struct PublicClient {
+    pub(super) client_id: Option<At<String>>,
+    pub(super) scopes: Option<At<String>>,
+    pub(super) resource: Option<At<String>>,
 }
 
 pub(super) struct TenantLimits {
@@ -141,6 +148,11 @@ fn tenant(s: &mut Section<'_, '_>) -> Tenant {
         issuer: s.text("issuer"),
         jwks_file: s.text("jwks_file"),
         jwks: s.text("jwks"),
+        client: PublicClient {
+            client_id: s.text("client_id"),
+            scopes: s.text("scopes"),
+            resource: s.text("resource"),
+        },
         known_members_only: s.flag("known_members_only"),
         directory: s.text("directory"),
         limits: TenantLimits {

@@ -3,12 +3,12 @@
 //! Tenants are the one part of a world that may change under running nodes. Where a known tenant's
 //! data lives may not: ids that are derived from users' names depend on it.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, PoisonError, RwLock};
 
 use wire::{Durability, RegionId, TenantId, ZoneId};
 
-use super::{Tenant, World};
+use super::{PublicClient, Tenant, World};
 
 /// Where a tenant's data lives, and what its home must know of it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,10 +44,10 @@ pub struct TenantMoved(pub TenantId);
 
 /// The tenants of a later reading of the world file; none: those that the world began with.
 #[derive(Debug, Default)]
-pub(crate) struct Reread(RwLock<Option<Arc<HashMap<TenantId, Tenancy>>>>);
+pub(crate) struct Reread(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
 
 impl Reread {
-    fn now(&self) -> Option<Arc<HashMap<TenantId, Tenancy>>> {
+    fn now(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
@@ -70,8 +70,22 @@ impl World {
     #[must_use]
     pub fn tenancy(&self, tenant: &TenantId) -> Option<Tenancy> {
         match self.reread.now() {
-            Some(reread) => reread.get(tenant).copied(),
+            Some(reread) => reread.get(tenant).map(Tenancy::of),
             None => self.tenant(tenant).map(Tenancy::of),
+        }
+    }
+
+    /// The issuers at which pages sign users in, by tenant.
+    #[must_use]
+    pub fn sign_ins(&self) -> BTreeMap<TenantId, (String, PublicClient)> {
+        let of = |tenant: &Tenant| {
+            let identity = tenant.identity.as_ref()?;
+            let client = identity.client.clone()?;
+            Some((tenant.id.clone(), (identity.issuer.clone(), client)))
+        };
+        match self.reread.now() {
+            Some(reread) => reread.values().filter_map(of).collect(),
+            None => self.tenants.iter().filter_map(of).collect(),
         }
     }
 
@@ -95,7 +109,7 @@ impl World {
             return Err(TenantMoved(moved.id.clone()));
         }
         let tenants = later.tenants.iter();
-        let reread = tenants.map(|tenant| (tenant.id.clone(), Tenancy::of(tenant))).collect();
+        let reread = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
         *self.reread.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(reread));
         Ok(())
     }
@@ -104,6 +118,28 @@ impl World {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn pages_are_told_of_an_issuer_once_it_has_a_client() {
+        let with = |fields: &str| {
+            let tenant = format!("[[tenant]]\n{fields}\n");
+            World::parse(&include_str!("../../worlds/three-regions.toml").replacen(
+                "[[tenant]]\n",
+                &tenant,
+                1,
+            ))
+        };
+        let issuer = "issuer = 'https://id.example'\njwks_file = 'keys.json'";
+        let world = with(issuer).unwrap();
+        assert!(world.sign_ins().is_empty());
+        world.take_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap()).unwrap();
+        let client =
+            PublicClient { client_id: "web".into(), scopes: vec!["openid".into()], resource: None };
+        assert!(world.sign_ins().into_values().eq([("https://id.example".to_owned(), client)]));
+        assert!(
+            with("client_id = 'web'").is_err() && with(&format!("{issuer}\nscopes = 'a'")).is_err()
+        );
+    }
 
     #[test]
     fn tenants_come_and_go_while_a_world_is_in_use_but_do_not_move() {

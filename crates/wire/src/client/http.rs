@@ -329,6 +329,27 @@ pub struct ConfigResponse {
     pub edges: Vec<EdgeEntry>,
     /// Whether `POST /v1/dev/token` gives tokens: in a local mesh only.
     pub dev_login: bool,
+    /// Where users sign in.
+    #[serde(default)]
+    pub issuers: Vec<IssuerEntry>,
+    /// What the mesh can do now beside messages, such as `receipts`.
+    #[serde(default)]
+    pub features: Vec<String>,
+}
+
+/// An identity provider of [`ConfigResponse`], for the authorization code flow with PKCE.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct IssuerEntry {
+    /// Of its tenant.
+    pub name: String,
+    /// The `iss` of its tokens.
+    pub issuer: String,
+    /// A client without a secret.
+    pub client_id: String,
+    /// What to ask for.
+    pub scopes: Vec<String>,
+    /// The resource indicator (RFC 8707); null: none is sent.
+    pub resource: Option<String>,
 }
 
 /// An edge of [`ConfigResponse`].
