@@ -301,7 +301,7 @@ paths:
       operationId: changeMembers
       tags: [conversations]
       summary: Add and remove members, give roles
-      description: All or nothing. Admins add and remove members; owners also give and take roles. Everyone may remove himself, except the last owner.
+      description: All or nothing. Admins add and remove members; owners also give and take roles. Everyone may remove themself, except the last owner.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -584,6 +584,7 @@ paths:
         is the frame's type, and as `data` the frame that `asyncapi.yaml` describes.
       parameters:
         - $ref: "#/components/parameters/Device"
+        - $ref: "#/components/parameters/Presence"
         - name: Last-Event-ID
           in: header
           description: "The `id` of the last event: what came after it follows, at any edge. Good for 24 hours."
@@ -602,6 +603,7 @@ paths:
       summary: The events after a cursor, or the first that come
       parameters:
         - $ref: "#/components/parameters/Device"
+        - $ref: "#/components/parameters/Presence"
         - name: cursor
           in: query
           description: "From the last answer; without it events start now. Good for 24 hours, at any edge."
@@ -1026,6 +1028,11 @@ components:
       in: query
       description: The last `ver` that the client knows. The answer is no older.
       schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
+    Presence:
+      name: presence
+      in: query
+      description: How others see this device; `online` when not given.
+      schema: { type: string, enum: [online, away, dnd, invisible] }
     Device:
       name: device_id
       in: query
@@ -1122,6 +1129,7 @@ components:
         - client_msg_id_reused
         - invite_expired
         - invite_used_up
+        - conflict
         - resume_invalid
         - cursor_expired
         - home_unavailable
@@ -1178,7 +1186,9 @@ components:
           maxItems: 1000
           description: Users besides the caller. May be empty.
         kind:
-          type: [string, "null"]
+          anyOf:
+            - $ref: "#/components/schemas/ConversationKind"
+            - type: "null"
           enum: [group, channel, null]
           description: A group (also when absent) has up to 10,000 members. A channel has up to 1,000,000, who do not see each other.
         home_region: { type: [string, "null"], description: By name. When absent, the nearest region in the tenant's zone. }
@@ -1458,15 +1468,30 @@ components:
           next: null
     ConfigResponse:
       type: object
-      required: [region, edges, dev_login]
+      required: [region, edges, dev_login, issuers, features]
       properties:
         region: { type: string, description: The region of the edge that answers. }
         edges: { type: array, items: { $ref: "#/components/schemas/EdgeEntry" } }
         dev_login: { type: boolean, description: Whether `POST /v1/dev/token` gives tokens. }
+        issuers: { type: array, items: { $ref: "#/components/schemas/IssuerEntry" }, description: Where users sign in. }
+        features: { type: array, items: { type: string }, description: What the mesh can do now beside messages. }
       examples:
         - region: eu-west
           edges: [{ region: eu-west, url: "https://eu.chat.example" }]
           dev_login: false
+          issuers: []
+          features: [edits, reactions, typing, receipts, threads, pins, invites, profiles, blocks, presence, resume, channels]
+    IssuerEntry:
+      type: object
+      required: [name, issuer, client_id, scopes, resource]
+      properties:
+        name: { type: string, description: Of its tenant. }
+        issuer: { type: string, description: The `iss` of its tokens. }
+        client_id: { type: string, description: A client without a secret. }
+        scopes: { type: array, items: { type: string } }
+        resource: { type: [string, "null"], description: The resource indicator (RFC 8707). }
+      examples:
+        - { name: acme, issuer: "https://id.acme.example", client_id: hearth-web, scopes: [openid], resource: "https://chat.example" }
     EdgeEntry:
       type: object
       required: [region, url]

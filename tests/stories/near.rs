@@ -86,9 +86,9 @@ async fn scrolling_back_crosses_no_ocean_and_goes_on_while_the_home_is_lost() {
         // What nobody here gets live, its home answers: it alone knows who is a member.
         scroll(&far, &cid, id, MESSAGES).await;
         assert_eq!(reads(&mesh).await, [near + pages, at_home + pages]);
-        // From somewhere else bob knows more than this session.
+        // Bob claims to know more than this session. The home alone can say that there is no more.
         let newer = http::get(&far, &format!("{newest}?at_least_ver=99"), &bob).await;
-        assert_eq!(newer.status, 200, "{newer:?}");
+        assert_eq!(newer.code(), "conflict", "{newer:?}");
         assert_eq!(reads(&mesh).await, [near + pages, at_home + pages + 1]);
     }
     // One of the two regions is not the home of bob's own stream.

@@ -72,6 +72,10 @@ async fn a_reader_in_one_region_moves_ticks_and_badges_in_others() {
     let read = line(&far, &bob, &conversation, |line| line["read_seq"] == 2).await;
     assert_eq!((&read["unread"], &read["mentions"]), (&json!(2), &json!(1)));
 
+    let mut stranger = Socket::session(&far, &mesh.token("eve")).await;
+    say(&mut stranger, &conversation, "read", 2).await;
+    assert_eq!(stranger.next_of("error").await["payload"]["code"], "not_a_member");
+
     let path = format!("/v1/conversations/{conversation}/receipts?seq=2");
     let receipts = http::get(&near, &path, &ann).await;
     assert_eq!(receipts.body["read_count"], 2);

@@ -303,7 +303,6 @@ impl OwnerTask {
         let known = &entry.conversation;
         let may = known.readable_by(&actor.tenant, &actor.user).is_ok()
             && known.shares_signals()
-            && !known.is_blocked(&actor.user)
             && known.served_from(self.dispatch.decider.shard).is_ok();
         if may {
             self.dispatch.feed.signal(Signalled { conversation, user: actor.user, signal });

@@ -108,8 +108,8 @@ pub enum Replayed {
 /// What a command becomes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Decision {
-    /// These changes, in this order, into one frame. (More than one only when a note founds a user
-    /// stream.) The answer is [`Outcome::of`] the last.
+    /// These changes, in this order, into one frame. (More than one when a note founds a user
+    /// stream, or invites end with their maker.) The answer is [`Outcome::of`] the last.
     Commit(Vec<Change>),
     /// It was done before.
     Already(Outcome),

@@ -271,9 +271,9 @@ impl Event {
             Self::Left(_) | Self::Active(_) => Audience::Nobody,
             // The user's other devices show it.
             Self::ProfileChanged(_) | Self::Configured(_) => Audience::Members,
-            // Who is blocked is not told.
-            Self::Blocked(_) if kind == ConversationKind::User => Audience::Members,
-            Self::Blocked(_) | Self::Listed(_) => Audience::Nobody,
+            // A direct conversation tells the `ver` alone.
+            Self::Blocked(_) => Audience::Members,
+            Self::Listed(_) => Audience::Nobody,
             // Only a newer node could tell them.
             Self::Unknown(_) => Audience::Nobody,
         }

@@ -38,6 +38,8 @@ pub enum ErrorCode {
     InviteExpired,
     /// An invite link by which as many have joined as may.
     InviteUsedUp,
+    /// The request rests on a state that the conversation does not have.
+    Conflict,
     /// The ticket of a `resume` is used, too old, or none of this user's.
     ResumeInvalid,
     /// A cursor from which events cannot go on: too old, or too much was missed.
@@ -76,7 +78,7 @@ pub(crate) mod by_name {
 }
 
 impl ErrorCode {
-    const ALL: [Self; 23] = [
+    const ALL: [Self; 24] = [
         Self::BadFrame,
         Self::UnknownType,
         Self::TooLarge,
@@ -92,6 +94,7 @@ impl ErrorCode {
         Self::ClientMsgIdReused,
         Self::InviteExpired,
         Self::InviteUsedUp,
+        Self::Conflict,
         Self::ResumeInvalid,
         Self::CursorExpired,
         Self::HomeUnavailable,
@@ -121,6 +124,7 @@ impl ErrorCode {
             Self::ClientMsgIdReused => "client_msg_id_reused",
             Self::InviteExpired => "invite_expired",
             Self::InviteUsedUp => "invite_used_up",
+            Self::Conflict => "conflict",
             Self::ResumeInvalid => "resume_invalid",
             Self::CursorExpired => "cursor_expired",
             Self::HomeUnavailable => "home_unavailable",
@@ -144,7 +148,7 @@ impl ErrorCode {
             | Self::ResidencyDenied
             | Self::QuotaExceeded => 403,
             Self::NotFound => 404,
-            Self::ClientMsgIdReused | Self::ResumeInvalid => 409,
+            Self::ClientMsgIdReused | Self::ResumeInvalid | Self::Conflict => 409,
             Self::InviteExpired | Self::InviteUsedUp | Self::CursorExpired => 410,
             Self::TooLarge => 413,
             Self::WrongZone => 421,

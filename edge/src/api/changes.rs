@@ -46,6 +46,7 @@ pub(crate) async fn changes(
     else {
         return Err(internal().into());
     };
+    page::check_ver(head_ver, at_least_ver)?;
     // Of some changes clients are not told: the page covers them all the same.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let seen = |delivery: Delivery| {

@@ -49,12 +49,13 @@ pub(crate) async fn open(
     let with = user_id(&request.user_id)?;
     let id = shared.world.direct_id(&user.actor.tenant, &user.actor.user, &with);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    shared.rates.take(&user.actor, Asked::Conversation)?;
-    if let Err(full) = has_room(&shared, &user.actor).await {
-        // One that is there already is opened all the same.
-        let there = shared.route.query(id, Some(user.actor.clone()), VIEW).await;
-        there.map_err(|_| full)?;
+    // One that is there already counts against no limit.
+    match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
+        Err(refusal) if refusal.code == ErrorCode::NotFound => {}
+        there => return Ok(Out(group(&shared, there)?.0).into_response()),
     }
+    shared.rates.take(&user.actor, Asked::Conversation)?;
+    has_room(&shared, &user.actor).await?;
     known::check(&shared, &user.actor, std::slice::from_ref(&with)).await?;
     let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with }).await;
     let (group, created) = group(&shared, answer)?;

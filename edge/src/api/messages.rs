@@ -76,6 +76,7 @@ async fn read(
     else {
         return Err(internal().into());
     };
+    page::check_ver(ver, at_least_ver)?;
     let mut notes: HashMap<u64, MessageNotes> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
     let messages = messages.iter().filter_map(|change| {

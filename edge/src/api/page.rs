@@ -37,3 +37,13 @@ pub(super) fn respond<T: Serialize>(held: Held, answer: &T) -> Response {
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
+
+/// Refuses an answer that is older than the client wants. The home has given it, so none is newer.
+pub(super) fn check_ver(head_ver: u64, at_least_ver: u64) -> Result<(), Refused> {
+    if head_ver < at_least_ver {
+        let detail =
+            format!("the conversation stands at ver {head_ver}; read it without at_least_ver");
+        return Err(Refused::new(ErrorCode::Conflict, detail));
+    }
+    Ok(())
+}

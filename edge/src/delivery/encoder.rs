@@ -282,6 +282,9 @@ impl EncodedEvent {
             Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
                 self.personal("user.updated", None, MePayload::new(by, profile, settings))
             }
+            Event::Blocked(_) if change.conversation.kind != ConversationKind::User => {
+                self.event("conversation.updated", updated_by(change))
+            }
             Event::Blocked(Blocked { user, active, .. }) => {
                 let payload = BlockedPayload { user_id: user.to_string(), blocked: *active };
                 self.personal("user.blocked", None, payload)

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
 use conversation::presence::TenantUser;
+use conversation::presence::devices::COME_MS;
 use runtime::clock::unix_ms;
 use wire::presence::DevicePresence;
 use wire::{TenantId, UserId};
@@ -61,11 +62,16 @@ impl Presences {
     pub(crate) fn end_resume(&self, session: &Arc<Session>, mut device: DevicePresence) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
-        // None: the session has ended meanwhile.
-        let Some(said) = state.resuming.remove(&session.number) else { return };
+        let user = name_of(&session.actor);
+        let Some(said) = state.resuming.remove(&session.number) else {
+            // The session has ended meanwhile. The next one shows its ticket.
+            let expires_ms = now_ms + self.kept_ms(&session.actor.tenant);
+            return state.ended.keep(user, session.ticket, device, expires_ms);
+        };
         if !said.has_set_state {
-            let user = name_of(&session.actor);
-            state.devices.set(&user, session.number, device.state, (now_ms, unix_ms()));
+            // Perhaps nothing is known of the device: it has as long as a new one to say its state.
+            let due_ms = now_ms + if device == DevicePresence::default() { COME_MS } else { 0 };
+            state.devices.set(&user, session.number, device.state, (due_ms, unix_ms()));
         }
         let watched = state.audience.asked_by(session.number);
         device.watches.retain(|user| !watched.contains(user) && !said.unwatched.contains(user));

@@ -10,7 +10,7 @@ use runtime::clock::unix_ms;
 use wire::client::event::{AckPayload, PongPayload, ReceiptKind, TokenRenewedPayload};
 use wire::client::request::RequestBody;
 use wire::client::{Request, RequestError};
-use wire::command::{Answer, Draft, Refusal, UserCommand};
+use wire::command::{Answer, Draft, Query, Refusal, UserCommand};
 use wire::signal::Signal;
 use wire::{ConversationId, ErrorCode, MessageId, UserId};
 
@@ -121,16 +121,28 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
 /// Whether a signal may go to a conversation. It is answered only if not.
 fn admits_signal(
     shared: &Shared,
-    session: &Session,
+    session: &Arc<Session>,
     re: Option<String>,
     conversation: ConversationId,
 ) -> bool {
-    let admitted = shared.admits(&session.actor.tenant, &conversation);
-    if let Err(refusal) = admitted {
-        let conversation_id = Some(conversation.to_string());
-        let echo = Echo { re, conversation_id, ..Echo::default() };
-        session.outbox.answer(frame::error(echo, refusal));
+    let to = session.clone();
+    let refuse = move |refusal| {
+        let echo = Echo { re, conversation_id: Some(conversation.to_string()), ..Echo::default() };
+        to.outbox.answer(frame::error(echo, refusal));
+    };
+    if let Err(refusal) = shared.admits(&session.actor.tenant, &conversation) {
+        refuse(refusal);
         return false;
+    }
+    // The home drops a stranger's signal without a word, and it alone knows who is one.
+    if !session.is_attached(&conversation) {
+        let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+        let reply = Box::new(|answer: Result<Answer, Refusal>| {
+            if let Some(refusal) = answer.err().filter(|refusal| !refusal.code.is_retryable()) {
+                refuse(refusal);
+            }
+        });
+        shared.route.ask(conversation, Ask::Query(Some(session.actor.clone()), empty_page), reply);
     }
     true
 }
@@ -161,7 +173,7 @@ fn receipt(
 
 fn typing(
     shared: &Shared,
-    session: &Session,
+    session: &Arc<Session>,
     re: Option<String>,
     conversation: ConversationId,
     active: bool,

@@ -159,6 +159,11 @@ impl Session {
         }
     }
 
+    /// Whether it gets the events of this conversation, or is about to.
+    pub(super) fn is_attached(&self, conversation: &ConversationId) -> bool {
+        self.attached().as_ref().is_some_and(|list| list.binary_search(conversation).is_ok())
+    }
+
     /// Nothing is attached from now on. Returns what was.
     pub(super) fn end_attached(&self) -> Vec<ConversationId> {
         self.attached().take().unwrap_or_default()

@@ -23,6 +23,7 @@ use runtime::clock::unix_ms;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
 use wire::client::close;
+use wire::client::request::PresenceChoice;
 use wire::{ConversationId, DeviceId, Epoch, ErrorCode};
 
 use crate::api::problem::Refused;
@@ -110,7 +111,7 @@ impl Reader {
     async fn begin(
         shared: Arc<Shared>,
         claims: auth::Claims,
-        device: Option<String>,
+        (device, presence): (Option<String>, Option<PresenceChoice>),
         from: Option<Cursor>,
     ) -> Result<Self, Refused> {
         let claims = on_device(claims, device)?;
@@ -134,6 +135,9 @@ impl Reader {
             }
         };
         session::begin(&open.shared, &open.session, starting, Arc::new(listen)).await;
+        if let Some(choice) = presence {
+            open.shared.presences.set(&open.session, choice.into());
+        }
         // A home that answers later tells nobody any more.
         let (found, is_all) =
             std::mem::take(&mut *told.lock().unwrap_or_else(PoisonError::into_inner));

@@ -5,6 +5,7 @@ use std::time::Duration;
 use hearth_edge::{Edge, Limits};
 use serde_json::{Value, json};
 use wire::ConversationId;
+use wire::command::UserCommand;
 
 use crate::harness::{Bench, now_ms};
 use crate::socket::Client;
@@ -156,4 +157,23 @@ async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_
     desk.send(set("away")).await;
     ann.send(watch("bob")).await;
     sees(&mut ann, "away").await;
+}
+
+#[tokio::test]
+async fn a_member_who_was_removed_and_added_again_while_away_misses_neither_and_goes_on() {
+    let bench = Bench::start().await;
+    let tea = bench.group("ann", &["bob"]);
+    let (_, ticket) = open(&bench, &bench.edge, "bob").await;
+    let bob = || vec![wire::UserId::new("bob").unwrap()];
+    for (add, remove) in [(vec![], bob()), (bob(), vec![])] {
+        bench.elsewhere("ann", tea, UserCommand::ChangeMembers { add, remove, roles: vec![] });
+    }
+    bench.say("ann", tea, "m1", "welcome back");
+    let (mut back, _) = open(&bench, &bench.edge, "bob").await;
+    back.send(resume(&ticket, tea, 1)).await;
+    for kind in ["conversation.left", "conversation.joined", "message.new", "sync.done"] {
+        assert_eq!(back.next().await.unwrap()["type"], kind);
+    }
+    bench.say("ann", tea, "m2", "live");
+    assert_eq!(back.next_of("message.new").await["payload"]["seq"], 2);
 }

@@ -286,6 +286,12 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                     }
                 }
             }
+            // A backfill may meet a removal from before this membership.
+            if let StartAt::Now { at_ver } = waiting.from
+                && (3..=head.ver).contains(&at_ver)
+            {
+                waiting.readds.note(at_ver - 1);
+            }
             // Who was a member at the head may be none any more: what came since tells.
             if is_ahead && let StartAt::Now { at_ver } = waiting.from {
                 waiting.from = StartAt::After(head.ver.max(at_ver.saturating_sub(1)));

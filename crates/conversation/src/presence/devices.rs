@@ -12,7 +12,8 @@ use super::{Presence, Privacy, TenantUser};
 /// at another edge.
 pub const LEAVE_MS: u64 = 3_000;
 /// Others are told so long after a device has come: it may say first that it wants to be invisible.
-pub const COME_MS: u64 = 250;
+/// That takes it a round trip, on a slow link too.
+pub const COME_MS: u64 = 1_000;
 /// Others are told of one user no more often.
 pub const INTERVAL_MS: u64 = 1_000;
 
@@ -70,7 +71,9 @@ impl Devices {
 
     /// What a user lets others see; they need no session here.
     pub fn allow(&mut self, user: &TenantUser, privacy: Arc<Privacy>, now_ms: u64) {
-        self.change(user, now_ms + COME_MS, 0, |known| {
+        let is_coming = |known: &User| known.told.is_offline() && !known.sessions.is_empty();
+        let wait_ms = if self.users.get(user).is_some_and(is_coming) { COME_MS } else { 0 };
+        self.change(user, now_ms + wait_ms, 0, |known| {
             if known.privacy.as_ref().is_none_or(|known| known.since < privacy.since) {
                 known.privacy = Some(privacy);
             }
@@ -121,10 +124,10 @@ impl Devices {
         change: impl FnOnce(&mut User),
     ) {
         let known = self.users.entry(user.clone()).or_default();
-        let was_offline = known.presence().is_offline();
+        let was_seen = !known.presence().is_offline() && !known.told.is_offline();
         change(known);
         let presence = known.presence();
-        if presence.is_offline() && !was_offline {
+        if presence.is_offline() && was_seen {
             known.last_seen_ms = unix_ms;
         }
         let old = known.due_ms.take();
@@ -269,6 +272,16 @@ mod tests {
         edge.leave(1, 60_000);
         assert_eq!(edge.told(70_000), None);
         assert!(edge.0.users.is_empty());
+    }
+
+    #[test]
+    fn the_settings_of_an_invisible_user_do_not_carry_the_time_at_which_they_came() {
+        let mut edge = Edge(Devices::default());
+        let since = Since { ver: 1, ..Since::default() };
+        edge.0.come(&ann(), 1, 0);
+        edge.0.allow(&ann(), Arc::new(Privacy { since, ..Privacy::default() }), 0);
+        edge.set(1, offline(0), 10);
+        assert_eq!(edge.told(60_000), Some(Presence::UNKNOWN));
     }
 
     #[test]

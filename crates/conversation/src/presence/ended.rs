@@ -32,9 +32,14 @@ impl EndedSessions {
         &mut self,
         user: TenantUser,
         ticket: u128,
-        device: DevicePresence,
+        mut device: DevicePresence,
         expires_ms: u64,
     ) {
+        self.take(&user, ticket);
+        // Long lists of watches must not push out that somebody is invisible.
+        if self.bytes > BYTES_MAX / 2 {
+            device.watches = Vec::new();
+        }
         if device == DevicePresence::default() {
             return;
         }
@@ -111,6 +116,7 @@ mod tests {
         let mut ended = EndedSessions::default();
         (0..500).for_each(|n| ended.keep(user(&format!("u{n}")), n, device(1_000), 20));
         assert!((BYTES_MAX / 2..=BYTES_MAX).contains(&ended.bytes));
+        assert_eq!(ended.sessions.len(), 500, "watches went, and no state");
         ended.expire(20);
         assert_eq!((ended.bytes, ended.sessions.len(), ended.by_user.len()), (0, 0, 0));
     }

@@ -40,6 +40,8 @@ pub struct Hub {
 
 #[derive(Debug, Default)]
 struct User {
+    /// They stand in [`Hub::gone`]: once, or one user could push out all others.
+    is_listed: bool,
     /// At the edges of this region.
     here: Vec<(StreamId, Presence)>,
     /// In other regions; none: they are asked and have not answered.
@@ -296,17 +298,22 @@ impl Hub {
     /// Forgets who is neither here nor watched, when there are too many of them.
     fn tidy(&mut self, name: &TenantUser) {
         let is_idle = |user: &User| user.here.is_empty() && user.watchers.is_empty();
-        let Some(user) = self.users.get(name).filter(|user| is_idle(user)) else { return };
+        let Some(user) = self.users.get_mut(name).filter(|user| is_idle(user)) else { return };
         if user.last_seen_ms == 0 && user.privacy.is_none() {
             self.users.remove(name);
             return;
         }
-        self.gone.push_back(name.clone());
+        if !std::mem::replace(&mut user.is_listed, true) {
+            self.gone.push_back(name.clone());
+        }
         if self.gone.len() > GONE_MAX
             && let Some(oldest) = self.gone.pop_front()
-            && self.users.get(&oldest).is_some_and(is_idle)
+            && let Some(user) = self.users.get_mut(&oldest)
         {
-            self.users.remove(&oldest);
+            user.is_listed = false;
+            if is_idle(user) {
+                self.users.remove(&oldest);
+            }
         }
     }
 

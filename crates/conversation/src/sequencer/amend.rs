@@ -169,19 +169,10 @@ impl Conversation {
             }
             Amendment::React { emoji, active } => {
                 let by = (&actor.user, client_msg_id, fingerprint);
-                match react(target, sent, by, emoji, active)? {
-                    Some(reacted) => Event::Reacted(reacted),
-                    None => return Ok(Decision::Already(Outcome::Ack(self.unchanged(seq)))),
-                }
+                Event::Reacted(react(target, sent, by, emoji, active)?)
             }
         };
         Ok(self.commit(moment, event))
-    }
-
-    /// The answer to a change that changes nothing.
-    fn unchanged(&self, seq: u64) -> Ack {
-        let (epoch, ts_ms) = (self.last_epoch, self.last_ts_ms);
-        Ack { seq, epoch, ts_ms, duplicate: true, ver: self.head_ver }
     }
 
     /// What an earlier request under this name became, if it was the same one.
@@ -253,7 +244,7 @@ impl Conversation {
             known.seq_now(*seq, &stranded.author, &stranded.sent_as, first_seq)
         })?;
         let by = (by, client_msg_id.clone(), *fingerprint);
-        let reacted = react(target, target.sent.as_ref()?, by, emoji.clone(), *active).ok()??;
+        let reacted = react(target, target.sent.as_ref()?, by, emoji.clone(), *active).ok()?;
         Some(Event::Reacted(reacted))
     }
 
@@ -333,26 +324,26 @@ fn react(
     (by, client_msg_id, fingerprint): By<'_>,
     emoji: SmolStr,
     active: bool,
-) -> Result<Option<Reacted>, Refusal> {
-    if target.reacts(by, &emoji).ok_or_else(not_at_hand)? == active {
-        return Ok(None);
-    }
+) -> Result<Reacted, Refusal> {
+    // One that changes no count is committed too. Else nothing remembers it, and its retry could undo
+    // a later one.
+    let was_active = target.reacts(by, &emoji).ok_or_else(not_at_hand)?;
     let count = target.reactions.get(&emoji).copied().unwrap_or(0);
     if active && count == 0 && target.reactions.len() >= REACTION_KINDS {
         let message = format!("a message has at most {REACTION_KINDS} kinds of reactions");
         return Err(Refusal::new(ErrorCode::TooLarge, message));
     }
-    Ok(Some(Reacted {
+    Ok(Reacted {
         seq: sent.message.seq,
         by: by.clone(),
         emoji,
         active,
-        count: if active { count.saturating_add(1) } else { count.saturating_sub(1) },
+        count: count.saturating_sub(was_active.into()).saturating_add(active.into()),
         client_msg_id,
         fingerprint,
         author: sent.message.sender.clone(),
         sent_as: sent.message.draft.client_msg_id.clone(),
-    }))
+    })
 }
 
 pub(super) fn no_message() -> Refusal {

@@ -298,7 +298,7 @@ impl Conversation {
             self.head_seq,
         )?;
         Ok(match changed {
-            Some(changed) => self.commit(moment, Event::MembersChanged(changed)),
+            Some(changed) => self.commit_members(moment, changed),
             None => Decision::Already(Outcome::View { created: false }),
         })
     }
@@ -311,7 +311,7 @@ impl Conversation {
         self.role_in_group(actor)?;
         let standing = |member: &Member| (member.role, member.joined_seq);
         let left = roles::leave(self.id.kind, &self.members, standing, &actor.user, self.head_seq)?;
-        Ok(self.commit(moment, Event::MembersChanged(left)))
+        Ok(self.commit_members(moment, left))
     }
 
     fn decide_activity(

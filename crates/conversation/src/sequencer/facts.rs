@@ -31,7 +31,9 @@ impl Conversation {
     /// Whether members hear of each other's typing and reading.
     #[must_use]
     pub fn shares_signals(&self) -> bool {
-        self.id.kind != ConversationKind::Channel && self.members.len() <= SIGNAL_MEMBERS
+        self.id.kind != ConversationKind::Channel
+            && self.members.len() <= SIGNAL_MEMBERS
+            && !self.has_block()
     }
 
     /// Number of its last message; 0 before the first.

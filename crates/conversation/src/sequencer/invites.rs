@@ -18,6 +18,9 @@ use crate::moving::DecisionContext;
 use crate::projection::InviteRow;
 use crate::roles;
 
+/// So many of the [`INVITES`] are kept for admins and owners.
+const RESERVED: usize = 10;
+
 /// By number. Those that are over stay until their number is needed.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Invites(BTreeMap<u16, Invite>);
@@ -60,6 +63,10 @@ fn used(invite: &Invite) -> Invite {
     Invite { uses: invite.uses.saturating_add(1), ..invite.clone() }
 }
 
+fn revoked(invite: &Invite) -> Invite {
+    Invite { revoked: true, ..invite.clone() }
+}
+
 fn no_invite() -> Refusal {
     Refusal::new(ErrorCode::NotFound, "no such invite")
 }
@@ -94,8 +101,10 @@ impl Conversation {
             let message = format!("you have {INVITES_PER_MEMBER} good invite links to this group");
             return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
         }
-        let number = self.invites.free_number(now_ms).ok_or_else(|| {
-            let message = format!("this group has {INVITES} good invite links: revoke some");
+        let good = self.invites.0.values().filter(|invite| is_good(invite, now_ms)).count();
+        let has_room = is_admin || good < INVITES - RESERVED;
+        let number = self.invites.free_number(now_ms).filter(|_| has_room).ok_or_else(|| {
+            let message = format!("this group has {good} good invite links: revoke some");
             Refusal::new(ErrorCode::QuotaExceeded, message)
         })?;
         let (by, expires_at_ms) = (actor.user.clone(), now_ms + ttl_ms);
@@ -110,6 +119,23 @@ impl Conversation {
         invites: Vec<Invite>,
     ) -> Decision {
         self.commit(moment, Event::InvitesChanged(InvitesChanged { by: by.clone(), invites }))
+    }
+
+    /// Commits a change of members. The invites of those who go are revoked first, or they would be
+    /// good again when their makers return.
+    pub(super) fn commit_members(
+        &self,
+        moment: DecisionContext<'_>,
+        changed: MembersChanged,
+    ) -> Decision {
+        let ends = |invite: &&Invite| {
+            is_good(invite, self.ts_ms(moment)) && changed.removed.binary_search(&invite.by).is_ok()
+        };
+        let invites: Vec<Invite> = self.invites.0.values().filter(ends).map(revoked).collect();
+        let first = (!invites.is_empty())
+            .then(|| Event::InvitesChanged(InvitesChanged { by: changed.by.clone(), invites }));
+        let events = (0..).zip(first.into_iter().chain([Event::MembersChanged(changed)]));
+        Decision::Commit(events.map(|(ahead, event)| self.number(moment, ahead, event)).collect())
     }
 
     /// The invite of a code that is worth, or was worth, something to users of this tenant.
@@ -182,8 +208,7 @@ impl Conversation {
             }
         };
         let invites = invites.into_iter().filter(|invite| !invite.revoked);
-        let revoked: Vec<Invite> =
-            invites.map(|invite| Invite { revoked: true, ..invite.clone() }).collect();
+        let revoked: Vec<Invite> = invites.map(revoked).collect();
         if revoked.is_empty() {
             return Ok(Decision::Already(Outcome::Noted));
         }
@@ -208,9 +233,7 @@ impl Conversation {
         let mut invites = Vec::new();
         for invite in &stranded.invites {
             let again = match known.find(&invite.key) {
-                Some(here) if invite.revoked && !here.revoked => {
-                    Invite { revoked: true, ..here.clone() }
-                }
+                Some(here) if invite.revoked && !here.revoked => revoked(here),
                 Some(_) => continue,
                 None if invite.revoked => continue,
                 None => match known.free_number(self.ts_ms(moment)) {

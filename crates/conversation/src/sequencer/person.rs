@@ -41,9 +41,14 @@ pub(super) fn load(profile: Option<ProfileRow>, blocks: Vec<BlockRow>) -> Person
 
 impl Conversation {
     /// Whether this user of a direct conversation was blocked by the other one.
-    #[must_use]
-    pub fn is_blocked(&self, user: &UserId) -> bool {
+    pub(super) fn is_blocked(&self, user: &UserId) -> bool {
         self.id.kind == ConversationKind::Direct && self.person.blocks(user)
+    }
+
+    /// Whether one of the two in a direct conversation has blocked the other.
+    pub(super) fn has_block(&self) -> bool {
+        self.id.kind == ConversationKind::Direct
+            && self.members.keys().any(|user| self.is_blocked(user))
     }
 
     /// Refuses a user whom the other one of a direct conversation has blocked.

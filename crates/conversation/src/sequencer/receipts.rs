@@ -18,12 +18,16 @@ impl Conversation {
         committed_seq: u64,
     ) -> Option<News> {
         let conversation = self.id();
-        // A channel keeps only what a reader's own badge needs.
-        let keeps_delivered = conversation.kind != ConversationKind::Channel;
+        // In a channel, and under a block, only what the reader's own badge needs is kept.
+        let keeps_delivered = conversation.kind != ConversationKind::Channel && !self.has_block();
         let may = conversation.kind != ConversationKind::User
             && (said.read || keeps_delivered)
             && self.readable_by(&actor.tenant, &actor.user).is_ok();
-        let said = Said { seq: said.seq.min(committed_seq), ..said };
+        let said = Said {
+            seq: said.seq.min(committed_seq),
+            private: said.private || !keeps_delivered,
+            ..said
+        };
         if !may || said.seq == 0 {
             return None;
         }
@@ -46,8 +50,7 @@ impl Conversation {
             return None;
         }
         let members = self.members().len();
-        let private =
-            !self.shares_signals() || (said.read && said.private) || self.is_blocked(&actor.user);
+        let private = !self.shares_signals() || (said.read && said.private);
         // Whoever has read it has got it: that is not said twice.
         let signal = (read || delivered).then(|| Signal::Receipt { read, seq: said.seq, private });
         let signalled = signal.map(|signal| Signalled { conversation, user: user.clone(), signal });

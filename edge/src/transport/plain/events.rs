@@ -13,6 +13,7 @@ use http::{HeaderMap, HeaderName, HeaderValue};
 use rand::Rng as _;
 use runtime::clock::unix_ms;
 use serde::Deserialize;
+use wire::client::request::PresenceChoice;
 
 use super::{Next, Reader, text};
 use crate::api::extract::With;
@@ -30,16 +31,18 @@ const RETRY_MS: std::ops::Range<u64> = 500..2_000;
 #[serde(deny_unknown_fields)]
 pub(crate) struct Device {
     device_id: Option<String>,
+    presence: Option<PresenceChoice>,
 }
 
 pub(crate) async fn events(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Device { device_id } }: With<Device>,
+    With { user, parameters: Device { device_id, presence } }: With<Device>,
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
     let from = last.map(|last| text::read(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
-    let reader = Reader::begin(shared, user.claims, device_id, from.transpose()?).await?;
+    let reader =
+        Reader::begin(shared, user.claims, (device_id, presence), from.transpose()?).await?;
     let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
     let events = stream::unfold(reader, move |mut reader| {
         let retry = retry.take();

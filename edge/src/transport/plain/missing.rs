@@ -40,7 +40,10 @@ pub(super) async fn after(
         (missing != Missing::Nothing).then_some((*id, missing, joined_after))
     };
     let lacking: Vec<_> = found.iter().filter_map(lacks).collect();
-    if lacking.len() > 2 * NAMED_MAX {
+    let is_at_head =
+        |id, missing| found[id].head.is_some_and(|head| missing == Missing::After(head.ver));
+    let changed = lacking.iter().filter(|(id, missing, _)| !is_at_head(id, *missing));
+    if changed.count() > 2 * NAMED_MAX {
         return Err(expired("too many conversations have changed since"));
     }
     let searches = lacking.into_iter().map(|(id, missing, joined_after)| async move {

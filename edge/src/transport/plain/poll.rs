@@ -12,6 +12,7 @@ use serde::Deserialize;
 use serde_json::value::RawValue;
 use tokio::time::{Instant, timeout_at};
 use wire::client::http::PollResponse;
+use wire::client::request::PresenceChoice;
 
 use super::{Next, Reader, text};
 use crate::api::extract::With;
@@ -36,18 +37,19 @@ pub(crate) struct Wanted {
     cursor: Option<String>,
     wait_ms: Option<u64>,
     device_id: Option<String>,
+    presence: Option<PresenceChoice>,
 }
 
 pub(crate) async fn poll(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Wanted { cursor, wait_ms, device_id } }: With<Wanted>,
+    With { user, parameters: Wanted { cursor, wait_ms, device_id, presence } }: With<Wanted>,
 ) -> Result<([(http::HeaderName, HeaderValue); 1], Out<PollResponse>), Refused> {
     let wait_ms = wait_ms.unwrap_or(WAIT_MS_DEFAULT);
     if wait_ms > WAIT_MS_MAX {
         return Err(Refused::bad_request(format!("wait_ms is not within 0 and {WAIT_MS_MAX}")));
     }
     let from = cursor.map(|cursor| text::read(&user.actor, &cursor, unix_ms())).transpose()?;
-    let mut reader = Reader::begin(shared, user.claims, device_id, from).await?;
+    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
     let events = gather(&mut reader, Duration::from_millis(wait_ms)).await;
     let answer = PollResponse { events, cursor: reader.cursor() };
     Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], Out(answer)))

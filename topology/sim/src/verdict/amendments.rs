@@ -27,9 +27,12 @@ pub(super) fn check(log: &[Change]) -> Option<String> {
             }
             Event::Reacted(reacted) => {
                 let by = reactors.entry((seq, &reacted.emoji)).or_default();
-                let is_news =
-                    if reacted.active { by.insert(&reacted.by) } else { by.remove(&reacted.by) };
-                if !is_news || by.len() != reacted.count as usize {
+                if reacted.active {
+                    by.insert(&reacted.by)
+                } else {
+                    by.remove(&reacted.by)
+                };
+                if by.len() != reacted.count as usize {
                     let (count, right) = (reacted.count, by.len());
                     return Some(format!(
                         "{} counts {count} reactions to seq {seq}, not {right}",

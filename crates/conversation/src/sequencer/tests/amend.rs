@@ -183,12 +183,13 @@ fn a_reaction_counts_each_user_once() {
     };
     assert_eq!(count("ann", "1", "👍", true), Some(1));
     assert_eq!(count("bob", "1", "👍", true), Some(2));
-    assert_eq!(count("bob", "2", "👍", true), None, "it is so already");
+    assert_eq!(count("bob", "2", "👍", true), Some(2), "it is so already");
     assert_eq!(count("bob", "3", "🎉", true), Some(1));
     assert_eq!(count("ann", "2", "👍", false), Some(1));
-    assert_eq!(count("ann", "3", "👍", false), None);
+    assert_eq!(count("ann", "3", "👍", false), Some(1));
     assert_eq!(count("bob", "4", "👍", false), Some(0));
     assert_eq!(count("ann", "4", "👍", true), Some(1));
+    assert_eq!(count("ann", "3", "👍", false), None, "a late retry undoes nothing");
 }
 
 #[test]

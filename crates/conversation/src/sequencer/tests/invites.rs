@@ -69,6 +69,9 @@ fn a_code_that_is_worth_nothing_says_nothing() {
     run(&mut group, "ann", invite(3, None));
     run(&mut group, "ann", UserCommand::Leave);
     assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "whoever made it is gone");
+    let back = UserCommand::ChangeMembers { add: vec![user("ann")], remove: vec![], roles: vec![] };
+    assert!(matches!(run(&mut group, "bob", back), Decision::Commit(_)));
+    assert_eq!(refusal(&group, &actor("eve"), 3), wrong, "it does not come back with them");
 }
 
 #[test]

@@ -54,3 +54,18 @@ fn only_members_have_cursors_and_in_a_large_group_only_the_user_is_told() {
     let mut own = Conversation::empty(id(ConversationKind::User, [1; 16]));
     assert_eq!(say(&mut own, &actor("ann"), true, 1), None);
 }
+
+#[test]
+fn under_a_block_neither_of_the_two_hears_how_far_the_other_is() {
+    let key = ConversationId::direct_key(&actor("ann").tenant, &user("ann"), &user("bob"));
+    let mut direct = Conversation::empty(id(ConversationKind::Direct, key));
+    run(&mut direct, "ann", UserCommand::OpenDirect { with: user("bob") });
+    assert!(direct.shares_signals());
+    let since = Since { ver: 1, ..Since::default() };
+    run(&mut direct, "ann", MeshCommand::NoteBlocked { user: user("bob"), active: true, since });
+    for name in ["ann", "bob"] {
+        assert_eq!(say(&mut direct, &actor(name), false, 1), None);
+        let news = say(&mut direct, &actor(name), true, 1).unwrap();
+        assert!(news.audience == 1 && news.receipts.iter().all(|receipt| receipt.private));
+    }
+}

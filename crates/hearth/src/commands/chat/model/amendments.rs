@@ -66,6 +66,9 @@ impl Model {
 
     /// A message is gone.
     pub(in super::super) fn deleted(&mut self, id: ConversationId, deletion: &DeletedPayload) {
+        if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
+            room.pins.clone_from(pins);
+        }
         let who = harmless(&deletion.sender);
         self.amend(id, deletion.seq, format!("{who} deleted message {}", deletion.seq), |shown| {
             shown.0.clear();
