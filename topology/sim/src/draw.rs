@@ -47,6 +47,8 @@ const REGION_MOVES: u64 = 0x70fe_0fe5_5e70_50fe;
 const STRANGERS: u64 = 0x57a4_93e5_11a5_0b5e;
 /// of a second edge in each region,
 const EDGES: u64 = 0xed6e_2ed6_e2ed_6e2e;
+/// of channels,
+const CHANNELS: u64 = 0xc4a2_2e15_c4a2_2e15;
 /// of what becomes of messages,
 const AMENDMENTS: u64 = 0xa3e7_d3e7_75a3_e7d3;
 /// of timed leases,
@@ -140,7 +142,7 @@ pub fn explored() -> Arc<World> {
 /// one of four. Owners acknowledge by timed leases in one of four, an operator fails a region over
 /// in one of five, and `max_rpo` does so in one of eight. In one of three the logs are trimmed
 /// under load. In one of two messages are edited, deleted and reacted to. In one of five each region
-/// has two edges. All faults end before the quiet time.
+/// has two edges. In one of six the groups are channels. All faults end before the quiet time.
 #[must_use]
 pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
     let mut scenario = faults_of(world, seed);
@@ -197,6 +199,9 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         scenario.faults.push(rng.stranger(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
+    if SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS).random_ratio(1, 6) {
+        scenario.load.channel_share = 1.0;
+    }
     if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES).random_ratio(1, 5) {
         scenario.world = Arc::new(with_edges(&scenario.world, 2));
     }
@@ -240,6 +245,7 @@ impl Draws<'_> {
             groups: self.inner.random_range(2..=5),
             directs: self.inner.random_range(1..=3),
             edits_per_s: self.tenths(0..=15),
+            channel_share: 0.0,
             amendments_per_s: 0.0,
             reads_per_s: self.tenths(0..=10),
             moves_per_s: 0.0,

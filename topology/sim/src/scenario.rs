@@ -82,6 +82,8 @@ pub struct Load {
     pub directs: u16,
     /// Members added to groups and removed, by all together.
     pub edits_per_s: f64,
+    /// The share of the groups that are channels in which all may post.
+    pub channel_share: f64,
     /// Messages edited, deleted and reacted to, by all together.
     pub amendments_per_s: f64,
     /// Pages of history read, by all together.
@@ -122,6 +124,7 @@ impl Default for Load {
             groups: 6,
             directs: 3,
             edits_per_s: 0.5,
+            channel_share: 0.0,
             amendments_per_s: 0.5,
             reads_per_s: 0.5,
             moves_per_s: 0.0,

@@ -171,6 +171,7 @@ fn without_region_moves(mut scenario: Scenario) -> Scenario {
 fn without_strangers(mut scenario: Scenario) -> Scenario {
     scenario.world = Arc::new(with_edges(&with_log_kept(&scenario.world, LOG_KEPT), 1));
     scenario.load.amendments_per_s = 0.0;
+    scenario.load.channel_share = 0.0;
     let is_stranger = |fault: &Fault| matches!(fault, Fault::ShutOut { .. } | Fault::Liar { .. });
     scenario.faults.retain(|planned| !is_stranger(&planned.fault));
     scenario
@@ -200,8 +201,9 @@ fn every_scenario_that_comes_with_the_program_holds_faster_than_real_time() {
 
 #[test]
 fn a_region_that_is_failed_over_loses_nothing_for_good() {
-    let scenario = shipped("region-failover").unwrap();
+    let mut scenario = shipped("region-failover").unwrap();
     for seed in FAILED_OVER {
+        scenario.load.channel_share = (seed % 2) as f64;
         let outcome = run_of(&scenario, seed);
         holds(&outcome);
         let missing = outcome.counts.recovered;

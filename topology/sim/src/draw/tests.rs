@@ -86,7 +86,7 @@ fn two_seeds_of_five_are_given_a_scene_and_the_others_are_as_before() {
     for seed in 0..SEEDS {
         let drawn = of_seed(seed).load;
         let apart = Load { moves_per_s: 0.0, region_moves_per_s: 0.0, ..drawn };
-        let load = Load { amendments_per_s: 0.0, ..apart };
+        let load = Load { amendments_per_s: 0.0, channel_share: 0.0, ..apart };
         assert_eq!(load, plain(seed).load, "seed {seed}");
     }
 }

@@ -199,6 +199,7 @@ fn people(text: &str, root: &DeTable<'_>, found: &mut Found) -> Load {
         groups: s.small("groups").unwrap_or(usual.groups),
         directs: s.small("directs").unwrap_or(usual.directs),
         edits_per_s: s.number("edits_per_s").map_or(usual.edits_per_s, |at| at.value),
+        channel_share: s.number("channel_share").map_or(usual.channel_share, |at| at.value),
         amendments_per_s: s
             .number("amendments_per_s")
             .map_or(usual.amendments_per_s, |at| at.value),

@@ -29,6 +29,7 @@ pub enum Plan {
         /// Its home region.
         home: RegionId,
         durability: Durability,
+        is_channel: bool,
     },
     /// A direct conversation of two users.
     Direct { tenant: TenantId, a: UserId, b: UserId },
@@ -113,6 +114,7 @@ fn plans(world: &World, load: &Load, residents: &[Resident], rng: &mut impl Rng)
             name: format!("group {n}"),
             home,
             durability,
+            is_channel: (n as f64) < f64::from(load.groups) * load.channel_share,
         });
     }
     for n in 0..usize::from(load.directs) {

@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use anyhow::Context as _;
 use client::Http;
-use wire::client::http::CreateGroup;
+use wire::change::PostPolicy;
+use wire::client::http::{ChangeSettings, CreateGroup};
 use wire::{RegionId, TenantId, UserId};
 
 use super::population::{Plan, Population};
@@ -89,7 +90,7 @@ async fn one(
         Http::new(&workload.options(tenant, maker, &Arc::new(AtomicUsize::new(0)), seed))
     };
     match plan {
-        Plan::Group { tenant, name, home, durability } => {
+        Plan::Group { tenant, name, home, durability, is_channel } => {
             let everyone = population
                 .residents
                 .iter()
@@ -98,7 +99,7 @@ async fn one(
             let members: Vec<UserId> = everyone.map(|one| one.user.clone()).collect();
             let request = CreateGroup {
                 name: name.clone(),
-                kind: None,
+                kind: is_channel.then_some(wire::ConversationKind::Channel),
                 members: members
                     .iter()
                     .filter(|member| *member != maker)
@@ -111,6 +112,11 @@ async fn one(
                 .create_group(&request)
                 .await
                 .with_context(|| format!("{name} of {tenant}"))?;
+            if is_channel {
+                let open =
+                    ChangeSettings { post_policy: Some(PostPolicy::All), ..Default::default() };
+                http(&tenant).change_settings(group.conversation_id, &open).await?;
+            }
             Ok(Talk {
                 id: group.conversation_id,
                 tenant,

@@ -88,6 +88,8 @@ pub const KEYS: &[Key] = &[
     number("load", "directs", "3", (0.0, 200.0), "conversations of two").optional(),
     number("load", "edits_per_s", "0.5", (0.0, 100.0), "members added to groups and removed")
         .optional(),
+    number("load", "channel_share", "0", (0.0, 1.0), "share of the groups that are channels")
+        .optional(),
     number(
         "load",
         "amendments_per_s",
