@@ -51,6 +51,8 @@ mod relays;
 mod residency;
 #[path = "stories/resume.rs"]
 mod resume;
+#[path = "stories/slow_reader.rs"]
+mod slow_reader;
 #[path = "stories/storm.rs"]
 mod storm;
 #[path = "stories/tls.rs"]

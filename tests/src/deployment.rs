@@ -40,7 +40,8 @@ const MEND_TIMEOUT: Duration = Duration::from_secs(180);
 /// The world of `hearth up`, with limits that no test reaches.
 #[must_use]
 pub fn world() -> String {
-    crate::mesh::load_world("three-regions")
+    // Idle shards keep the servers busy, and all of them share this machine.
+    crate::mesh::load_world("three-regions").replacen("# shards = 4", "shards = 2", 1)
 }
 
 /// Nine nodes and three servers of the store.

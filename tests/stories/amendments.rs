@@ -1,5 +1,7 @@
 //! Messages that are edited, deleted, reacted and replied to.
 
+use std::sync::atomic::{AtomicBool, Ordering};
+
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;
@@ -164,7 +166,8 @@ async fn changes_over_http_and_replies_in_a_thread() {
     assert_eq!(call("PATCH", &message, &bob, edit).await.code(), "forbidden");
     let reaction = format!("{message}/reactions/%F0%9F%AB%96");
     for duplicate in [false, true] {
-        let reacted = call("PUT", &reaction, &bob, Value::Null).await;
+        let reacted =
+            call("PUT", &format!("{reaction}?client_msg_id=tea"), &bob, Value::Null).await;
         assert_eq!((reacted.status, &reacted.body["duplicate"]), (200, &json!(duplicate)));
     }
     let root = &http::history(&edge, &conversation, &ann).await[0];
@@ -208,4 +211,81 @@ async fn members_at_other_edges_see_who_writes() {
         .next_where("anything about the user", |frame| frame["type"] != "conversation.joined")
         .await;
     assert_eq!(next["type"], "pong");
+}
+
+/// Edits and reacts until `is_over`, and once more. Returns the `ver` of each ack.
+async fn keep_amending(
+    socket: &mut Socket,
+    conversation: &str,
+    seq: u64,
+    is_over: &AtomicBool,
+) -> Vec<u64> {
+    let mut vers = Vec::new();
+    for n in 0.. {
+        let is_last = is_over.load(Ordering::Relaxed);
+        let edit = ("message.edit", json!({"seq": seq, "body": format!("version {n}")}));
+        let react = ("reaction.set", json!({"seq": 1, "emoji": "🫖", "active": n % 2 == 0}));
+        for (kind, payload) in [edit, react] {
+            let name = format!("c{}", vers.len());
+            let ack = amend(socket, conversation, (kind, &name), payload).await;
+            vers.push(ack["payload"]["ver"].as_u64().unwrap_or_else(|| panic!("{ack}")));
+        }
+        if is_last && n % 2 == 0 {
+            break;
+        }
+    }
+    vers
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_home_dies_while_people_edit_and_react_and_each_change_is_everywhere_once() {
+    let mesh = Mesh::for_load("three-regions");
+    let regions = mesh.regions();
+    let people =
+        [("ann", 1), ("bob", 2)].map(|(user, n)| (mesh.edge(&regions[n]), mesh.token(user)));
+    let conversation = group(&mesh.edge(&regions[0]), &people[0].1, "tea", &["bob"]).await;
+    let mut sockets = Vec::new();
+    for (edge, token) in &people {
+        let mut socket = Socket::session(edge, token).await;
+        socket.send_message(&conversation, "m", "first").await.unwrap();
+        socket.next_of("message.ack").await;
+        socket.next_of("message.new").await;
+        sockets.push(socket);
+    }
+    let mut witness = Socket::session(&people[0].0, &people[0].1).await;
+    let (is_over, mut kill) =
+        (AtomicBool::new(false), mesh.command(&["region", "kill", &regions[0]]));
+    let killing = async {
+        witness.next_of("reaction").await;
+        assert!(
+            tokio::task::spawn_blocking(move || kill.output())
+                .await
+                .unwrap()
+                .unwrap()
+                .status
+                .success()
+        );
+        is_over.store(true, Ordering::Relaxed);
+    };
+    let [ann, bob] = &mut sockets[..] else { unreachable!() };
+    let (anns, bobs, ()) = tokio::join!(
+        keep_amending(ann, &conversation, 1, &is_over),
+        keep_amending(bob, &conversation, 2, &is_over),
+        killing
+    );
+
+    let last_bodies = [&anns, &bobs].map(|vers| json!(format!("version {}", vers.len() / 2 - 1)));
+    let mut acked = [anns, bobs].concat();
+    acked.sort_unstable();
+    assert!(acked.iter().copied().eq((4..).take(acked.len())), "none lost or doubled: {acked:?}");
+    let is_change =
+        |frame: &Value| frame["type"] == "message.edited" || frame["type"] == "reaction";
+    for (socket, (edge, token)) in sockets.iter_mut().zip(&people) {
+        for ver in &acked {
+            assert_eq!(socket.next_where("a change", is_change).await["payload"]["ver"], *ver);
+        }
+        let history = http::history(edge, &conversation, token).await;
+        assert!(history.iter().map(|message| &message["body"]).eq(&last_bodies), "{history:?}");
+        assert_eq!(history[0]["reactions"], json!([{"emoji": "🫖", "count": 2, "me": true}]));
+    }
 }

@@ -1,0 +1,52 @@
+//! One of a thousand readers stops reading.
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::json;
+
+use crate::group;
+
+const READERS: usize = 1_000;
+/// Messages to all. Before each, the one who does not read is sent 1 MB in another conversation:
+/// the kernel's buffers hide the first few.
+const ROUNDS: u64 = 16;
+const LARGE_PER_ROUND: u64 = 64;
+const OUTBOXES: &str = "hearth_edge_outbox_memory_bytes{edge=\"r1/edge/1\"}";
+/// A few full outboxes.
+const OUTBOX_BYTES_MAX: u64 = 2 << 20;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_who_stops_among_a_thousand_harms_nobody_and_costs_one_outbox() {
+    let mesh = Mesh::for_load("one-region");
+    let (edge, admin) = (mesh.edge(&mesh.regions()[0]), mesh.admin(&mesh.regions()[0]));
+    let [ann, bob, sloth] = ["ann", "bob", "sloth"].map(|user| mesh.token(user));
+    let all = group(&edge, &ann, "all", &["bob", "sloth"]).await;
+    let flood = group(&edge, &ann, "flood", &["sloth"]).await;
+    let mut readers = Vec::new();
+    for _ in 1..READERS {
+        readers.push(Socket::session(&edge, &bob).await);
+    }
+    let _stopped = Socket::session(&edge, &sloth).await;
+    let say = async |conversation: &str, id: String, body: String| {
+        let send = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
+        assert_eq!(http::post(&edge, "/v1/messages", &ann, send).await.status, 201);
+    };
+    let mut most = 0;
+    for seq in 1..=ROUNDS {
+        let large = |n| say(&flood, format!("m{seq}-{n}"), "x".repeat(16_000));
+        futures_util::future::join_all((0..LARGE_PER_ROUND).map(large)).await;
+        say(&all, format!("m{seq}"), "hi".into()).await;
+        for reader in &mut readers {
+            let next =
+                reader.next_where("news", |frame| frame["type"] != "conversation.joined").await;
+            assert!(next["type"] == "message.new" && next["payload"]["seq"] == seq, "{next}");
+        }
+        most = most.max(http::counter(&admin, OUTBOXES).await);
+    }
+    let is_behind =
+        || async { (http::counter(&admin, "hearth_edge_behind_total").await > 0).then_some(()) };
+    eventually("the reader who stopped is behind", is_behind).await;
+    println!("{ROUNDS} MB were not read; all outboxes of the edge held {} KiB at most", most >> 10);
+    assert!(most <= OUTBOX_BYTES_MAX, "{most} bytes");
+}
