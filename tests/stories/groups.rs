@@ -139,3 +139,27 @@ async fn a_tenant_may_ask_that_members_have_connected_once() {
     assert_eq!(http::get(&edge, "/v1/inbox", &cid).await.status, 200);
     assert_eq!(change(&edge, &group, &ann, json!({"add": ["cid"]})).await.status, 200);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_who_is_removed_between_two_polls_is_told_once() {
+    let mesh = Mesh::up_with(&["--world", "one-region"]);
+    let (edge, ann, bob) = (mesh.edge(&mesh.regions()[0]), mesh.token("ann"), mesh.token("bob"));
+    let has_conversations = async |count: usize| {
+        hearth_stories::eventually("the inbox", || async {
+            let inbox = http::get(&edge, "/v1/inbox", &bob).await.body;
+            (inbox["conversations"].as_array()?.len() == count).then_some(())
+        })
+        .await;
+    };
+    let tea = group(&edge, &ann, "tea", &["bob"]).await;
+    has_conversations(1).await;
+    let mut last = http::get(&edge, "/v1/poll?wait_ms=0", &bob).await.body;
+    http::post(&edge, &format!("/v1/groups/{tea}/members"), &ann, json!({"remove": ["bob"]})).await;
+    has_conversations(0).await;
+    for wanted in [&["conversation.left"][..], &[], &[]] {
+        let path = format!("/v1/poll?wait_ms=0&cursor={}", last["cursor"].as_str().unwrap());
+        last = http::get(&edge, &path, &bob).await.body;
+        let kinds = last["events"].as_array().unwrap().iter().map(|event| &event["type"]);
+        assert!(kinds.eq(wanted), "{last}");
+    }
+}

@@ -19,8 +19,8 @@ pub(crate) enum Told {
     Member { conversation: ConversationId, at_ver: u64 },
     /// The owner says where the conversation stands, and that the user may read it.
     Head { conversation: ConversationId, head: ChangeAt },
-    /// There are no more conversations.
-    All,
+    /// There are no more conversations, as the user's own stream stands at this `ver`.
+    All { stream: ConversationId, ver: u64 },
 }
 
 /// Held by everything that a starting session waits for. It is dropped when the owner has answered.

@@ -93,7 +93,7 @@ pub(crate) async fn watch_clocks(shared: Arc<Shared>) {
     loop {
         for first in (0..PARTS).step_by(PARTS_PER_TURN) {
             let due = every.tick().await;
-            delays.note(&shared, due.elapsed());
+            delays.measure(&shared, due).await;
             (first..first + PARTS_PER_TURN).for_each(|at| shared.sessions.tick(at, &shared));
         }
         shared.route.tick(shared.limits.linger);

@@ -65,7 +65,7 @@ async fn attach(shared: Arc<Shared>, session: Arc<Session>, guard: Guard) {
                     shared.route.attach(&session, line.conversation, from, Some(guard.clone()));
                 }
                 if next.is_none() {
-                    guard.tell(Told::All);
+                    guard.tell(Told::All { stream: own, ver: head_ver });
                     return;
                 }
                 after = next;

@@ -1,9 +1,11 @@
 //! From the measured delay to all parts of the edge that shed something.
 
 use std::sync::atomic::Ordering;
+use std::task::Poll;
 use std::time::Duration;
 
 use conversation::overload::{Overload, Work};
+use tokio::time::Instant;
 
 use crate::shared::Shared;
 
@@ -24,15 +26,16 @@ impl Delays {
         }
     }
 
-    /// A task runs now that was due so long ago.
-    pub(crate) fn note(&mut self, shared: &Shared, late: Duration) {
+    /// Measures the delay, in a task that was `due` then.
+    pub(crate) async fn measure(&mut self, shared: &Shared, due: Instant) {
+        let late = due.elapsed().max(run_queue_wait().await);
         let now_ms = shared.now_ms();
         self.overload.waited(late, now_ms);
         let (shed, delay) = (self.overload.shed(), self.overload.delay());
         shared.shedding.shed.store(shed.len(), Ordering::Relaxed);
         shared.rates.set_scarce(shed.contains(&Work::Messages));
         let is_open = !shed.contains(&Work::Connections);
-        shared.starts.look(delay, is_open, tokio::time::Instant::now());
+        shared.starts.look(delay, is_open, Instant::now());
         self.delay.set(delay.as_secs_f64());
         self.shed.set(shed.len() as f64);
         if self.overload.take_report(now_ms) {
@@ -44,4 +47,18 @@ impl Delays {
             }
         }
     }
+}
+
+/// How long a task waits behind all that are ready. A task that a timer wakes may pass them, in
+/// tokio's LIFO slot; one that wakes itself never does.
+async fn run_queue_wait() -> Duration {
+    let mut queued: Option<Instant> = None;
+    std::future::poll_fn(|cx| match queued.replace(Instant::now()) {
+        Some(since) => Poll::Ready(since.elapsed()),
+        None => {
+            cx.waker().wake_by_ref();
+            Poll::Pending
+        }
+    })
+    .await
 }

@@ -7,6 +7,7 @@
 //! on a WebSocket, with the same outbox and the same backfill.
 
 pub(crate) mod events;
+mod left;
 mod missing;
 pub(crate) mod poll;
 mod text;
@@ -18,7 +19,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use conversation::delivery::Settling;
-use conversation::delivery::cursor::{ChangeAt, Cursor, Tracker};
+use conversation::delivery::cursor::{CLOCKS_DIFFER_MS, ChangeAt, Cursor, Tracker};
 use runtime::clock::unix_ms;
 use serde::Deserialize;
 use tokio::sync::OwnedSemaphorePermit;
@@ -120,10 +121,10 @@ impl Reader {
         let open =
             Open { session: gate::session(&shared, claims, starting.name), shared, _place: place };
         let begun_ms = unix_ms();
-        let told = Arc::new(Mutex::new((BTreeMap::<ConversationId, Found>::new(), false)));
+        let told = Arc::new(Mutex::new((BTreeMap::<ConversationId, Found>::new(), None)));
         let listened = told.clone();
         let listen = move |told| {
-            let (found, is_all) = &mut *listened.lock().unwrap_or_else(PoisonError::into_inner);
+            let (found, own) = &mut *listened.lock().unwrap_or_else(PoisonError::into_inner);
             match told {
                 Told::Member { conversation, at_ver } => {
                     found.entry(conversation).or_default().at_ver = at_ver;
@@ -131,7 +132,7 @@ impl Reader {
                 Told::Head { conversation, head } => {
                     found.entry(conversation).or_default().head = Some(head);
                 }
-                Told::All => *is_all = true,
+                Told::All { stream, ver } => *own = Some((stream, ver)),
             }
         };
         session::begin(&open.shared, &open.session, starting, Arc::new(listen)).await;
@@ -139,18 +140,29 @@ impl Reader {
             open.shared.presences.set(&open.session, choice.into());
         }
         // A home that answers later tells nobody any more.
-        let (found, is_all) =
+        let (found, own) =
             std::mem::take(&mut *told.lock().unwrap_or_else(PoisonError::into_inner));
-        if !is_all {
+        let Some(own) = own else {
             let detail = "the home of the user does not answer; try again";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
-        }
+        };
+        let since_ms =
+            from.as_ref().map_or(begun_ms.saturating_sub(CLOCKS_DIFFER_MS), Cursor::since_ms);
+        let left = left::since(&open.shared, &open.session.actor.user, own, since_ms).await?;
+        let ends = left.iter().filter_map(|(id, leave)| Some((*id, leave.as_ref()?.0)));
         let heads = found.iter().filter_map(|(id, found)| Some((*id, found.head?)));
-        let tracker = Tracker::begin(begun_ms, heads.clone(), from.clone());
+        let tracker = Tracker::begin(begun_ms, heads.clone().chain(ends), from.clone());
         let terms = heads.map(|(id, head)| (id, head.epoch)).collect();
         let silent = found.iter().filter(|(_, found)| found.head.is_none());
         let left_out = silent.map(|(id, _)| *id).collect();
         let mut reader = Self { open, tracker, terms, is_behind: false, left_out };
+        for (id, leave) in left {
+            match leave {
+                // The tracker drops what the client has.
+                Some((_, frame)) => reader.open.session.outbox.answer(frame),
+                None => drop(reader.left_out.insert(id)),
+            }
+        }
         reader.catch_up(&found, from).await?;
         if !reader.left_out.is_empty() {
             reader.come_again();

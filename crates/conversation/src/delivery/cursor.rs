@@ -83,6 +83,12 @@ impl Has {
 }
 
 impl Cursor {
+    /// The client has every change up to this time, milliseconds since 1970.
+    #[must_use]
+    pub fn since_ms(&self) -> u64 {
+        self.since_ms
+    }
+
     /// What the client lacks of a conversation whose last change is `head`.
     #[must_use]
     pub fn missing(&self, conversation: &ConversationId, head: ChangeAt) -> Missing {

@@ -66,9 +66,8 @@ pub(super) async fn after(
 }
 
 /// The last change that the client has, not after `up_to`. It reads backwards, and no further than
-/// a
-/// `sync` brings.
-async fn search(
+/// a `sync` brings.
+pub(super) async fn search(
     shared: &Arc<Shared>,
     conversation: ConversationId,
     up_to: u64,
