@@ -24,6 +24,7 @@ async fn who_vanishes_without_a_word_is_offline_in_every_region_and_so_is_who_wa
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ["ann", "bob"]}});
     watcher.send(watch).await.unwrap();
     hears(&mut watcher, "ann", "offline").await;
+    hears(&mut watcher, "bob", "offline").await;
     let ann = Socket::session(&near, &mesh.token("ann")).await;
     let mut bob = Socket::session(&near, &mesh.token("bob")).await;
     hears(&mut watcher, "ann", "online").await;
