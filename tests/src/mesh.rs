@@ -9,7 +9,7 @@ use std::sync::OnceLock;
 use serde_json::Value;
 use tempfile::TempDir;
 
-/// The program, built as the tests are.
+/// The program, built as the tests are; or the one that `HEARTH_BIN` names.
 ///
 /// `cargo test --workspace` has built it: this only finds that out. It asks for the whole workspace
 /// and for a test, because cargo then resolves the features of every dependency as the tests have
@@ -17,6 +17,9 @@ use tempfile::TempDir;
 pub fn hearth() -> &'static Path {
     static PROGRAM: OnceLock<PathBuf> = OnceLock::new();
     PROGRAM.get_or_init(|| {
+        if let Some(given) = std::env::var_os("HEARTH_BIN") {
+            return given.into();
+        }
         let this = std::env::current_exe().expect("a path of this test");
         // target/PROFILE/deps/NAME for tests, target/PROFILE/NAME for programs.
         let profile_dir =

@@ -199,7 +199,10 @@ pub fn draw(world: &Arc<World>, seed: u64) -> Scenario {
         scenario.faults.push(rng.stranger(scenario.load_ms - QUIET_MS));
         scenario.faults.sort_by_key(|planned| planned.at_ms);
     }
-    if SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS).random_ratio(1, 6) {
+    // Nobody creates a channel while older nodes run.
+    if !scenario.is_upgrade()
+        && SmallRng::seed_from_u64(seed.rotate_left(28) ^ CHANNELS).random_ratio(1, 6)
+    {
         scenario.load.channel_share = 1.0;
     }
     if SmallRng::seed_from_u64(seed.rotate_left(20) ^ EDGES).random_ratio(1, 5) {

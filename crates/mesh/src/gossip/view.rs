@@ -56,8 +56,8 @@ mod tests {
         let numbers = |seen: &Membership| {
             seen.nodes.values().map(|state| state.incarnation).collect::<Vec<_>>()
         };
-        for me in 0..3 {
-            assert_eq!(numbers(&seen_by(me)), [20, 21, 5], "{}", wide[me].node);
+        for (me, member) in wide.iter().enumerate() {
+            assert_eq!(numbers(&seen_by(me)), [20, 21, 5], "{}", member.node);
         }
     }
 
