@@ -34,9 +34,15 @@ pub(crate) async fn run() {
     let edges = http::get(&home, "/v1/config", &owner).await.body["edges"].take();
     let edges = edges.as_array().unwrap().iter().map(|edge| edge["url"].as_str().unwrap());
     let open = |(n, edge)| Wire::open(edge, &people::token(mesh.dir(), &format!("reader-{n}")));
-    let mut wires: Vec<Wire> = (0..CONNECTED).zip(edges.cycle()).map(open).collect();
+    let mut wires = Vec::new();
+    for reader in (0..CONNECTED).zip(edges.cycle()) {
+        wires.push(open(reader));
+        if wires.len() % 1_000 == 0 {
+            wires.iter_mut().for_each(ping);
+        }
+    }
     for (name, channel) in [("control", &small), ("channel", &large)] {
-        wires.iter_mut().for_each(|wire| wire.send(r#"{"type":"ping"}"#));
+        wires.iter_mut().for_each(ping);
         let (before, mut times_ms) = (http::counter(&admin, CROSSINGS).await, Vec::new());
         for n in 0..MESSAGES {
             let begun = Instant::now();
@@ -100,6 +106,11 @@ async fn post(edge: &str, path: &str, token: &str, body: Value) -> Value {
 async fn say(edge: &str, token: &str, channel: &str, n: u32) {
     let send = json!({"conversation_id": channel, "client_msg_id": format!("m{n}"), "body": "hi"});
     post(edge, "/v1/messages", token, send).await;
+}
+
+/// These clients answer no ping of the edge, which would take them for gone.
+fn ping(wire: &mut Wire) {
+    wire.send(r#"{"type":"ping"}"#);
 }
 
 /// Waits for the next message.

@@ -34,7 +34,7 @@ pub(crate) fn run() {
     let mut senders = Senders::together(senders.iter().map(open).collect(), &group);
     let says = Arc::new(AtomicBool::new(false));
     let (wires, talk) = (readers.iter().map(open).collect(), says.clone());
-    std::thread::spawn(move || read(wires, &group, &talk));
+    let reading = std::thread::spawn(move || read(wires, &group, &talk));
 
     let mut rows = [const { Vec::new() }; 2];
     for round in 0..2 * ROUNDS {
@@ -54,13 +54,15 @@ pub(crate) fn run() {
         );
     }
     println!("  with to without: {:.3}x", rates[1] / rates[0]);
+    drop(says);
+    reading.join().unwrap();
 }
 
-/// Reads for ever.
-fn read(mut wires: Vec<Wire>, conversation: &str, says: &AtomicBool) {
+/// Reads until nobody else holds `says`.
+fn read(mut wires: Vec<Wire>, conversation: &str, says: &Arc<AtomicBool>) {
     let mut seen = vec![(0, 0); wires.len()];
     let mut next = Instant::now();
-    loop {
+    while Arc::strong_count(says) > 1 {
         for (wire, (last, _)) in wires.iter_mut().zip(&mut seen) {
             wire.drain(|text| *last = seq(text).unwrap_or(0).max(*last));
         }
