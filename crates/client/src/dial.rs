@@ -27,6 +27,8 @@ pub(crate) struct Session {
     pub(crate) url: String,
     pub(crate) socket: WebSocketStream<net::Stream>,
     pub(crate) hello: Hello,
+    /// The session ends with this token.
+    pub(crate) identity: String,
 }
 
 /// Why this edge did not let us in.
@@ -48,7 +50,7 @@ pub(crate) enum DialError {
 pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Session, DialError> {
     let identity = options.tokens.token().await?;
     let token = match &options.device {
-        None => identity,
+        None => identity.clone(),
         Some(device) => match http.stream_token(url, &identity, device.as_str()).await {
             Ok(token) => token,
             Err(Answer::Nobody(why)) => return Err(DialError::Unreachable(why)),
@@ -85,7 +87,9 @@ pub(crate) async fn dial(options: &Options, http: &Http, url: &str) -> Result<Se
     )?;
     match socket.next().await {
         Some(Ok(Message::Text(text))) => match event::parse(&text) {
-            Ok((_, Event::Hello(hello))) => Ok(Session { url: url.to_owned(), socket, hello }),
+            Ok((_, Event::Hello(hello))) => {
+                Ok(Session { url: url.to_owned(), socket, hello, identity })
+            }
             _ => Err(DialError::Unreachable("did not say hello first".into())),
         },
         _ => Err(DialError::Unreachable("hung up before hello".into())),

@@ -26,7 +26,7 @@ pub trait Endpoints: Send + Sync + 'static {
 #[error("no token: {0}")]
 pub struct TokenError(pub String);
 
-/// The source of identity tokens.
+/// The source of identity tokens: asked before each connection, and again before a token ends.
 #[async_trait]
 pub trait Tokens: Send + Sync + 'static {
     /// A token that is good for at least the next minute.

@@ -11,7 +11,7 @@
 //!
 //! | module | what it does |
 //! |---|---|
-//! | [`endpoint`] | where the edges are and who the user is, asked anew before every connection |
+//! | [`endpoint`] | where the edges are and who the user is, asked anew before every connection and before a token ends |
 //! | [`Nearest`] | the edges of a mesh, the nearest first |
 //! | [`Trust`] | who vouches for the names of `https://` edges |
 //! | `handle` | [`Client`]: what a program calls |

@@ -1,15 +1,17 @@
 //! One session: what is sent to the socket and when. [`receive`] handles what comes back, [`sync`]
-//! asks for what is missing, [`liveness`] tells when an edge is given up.
+//! asks for what is missing, [`liveness`] tells when an edge is given up, [`renewal`] keeps the token
+//! fresh.
 
 mod liveness;
 mod receive;
+mod renewal;
 mod sync;
 
 use std::pin::pin;
 use std::time::Duration;
 
 use futures_util::future::{BoxFuture, Fuse, FusedFuture as _};
-use futures_util::stream::{SplitSink, SplitStream};
+use futures_util::stream::{BoxStream, SplitSink, SplitStream};
 use futures_util::{FutureExt as _, SinkExt as _, StreamExt as _};
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_tungstenite::WebSocketStream;
@@ -54,6 +56,9 @@ struct Live {
     goaway: Option<(Instant, GoawayPayload)>,
     /// Of the session that this one takes the place of, until it is shown.
     ticket: Option<String>,
+    renewals: BoxStream<'static, String>,
+    /// One of them, until it is sent.
+    fresh_token: Option<String>,
 }
 
 impl Service {
@@ -70,6 +75,12 @@ impl Service {
             ),
             syncs: Syncs::new(now),
             goaway: None,
+            renewals: renewal::renewals(
+                self.options.tokens.clone(),
+                &session.identity,
+                session.hello.server_time_ms,
+            ),
+            fresh_token: None,
             ticket: self.ticket.replace(session.hello.resume).filter(|ticket| !ticket.is_empty()),
         };
         self.inputs.receipts.begin_session(now);
@@ -108,6 +119,11 @@ impl Service {
             // It counts only as the first frame.
             if let Some(resume) = self.next_resume(live) {
                 sink.feed(Message::text(resume.to_json())).await?;
+                sent_any = true;
+            }
+            if let Some(token) = live.fresh_token.take() {
+                let renew = Request { id: None, body: RequestBody::RenewToken { token } };
+                sink.feed(Message::text(renew.to_json())).await?;
                 sent_any = true;
             }
             while let Some(frame) = self.outbox.next(now) {
@@ -181,6 +197,7 @@ impl Service {
                 }
                 None => return Err(End::Closed),
             },
+            Some(token) = live.renewals.next() => live.fresh_token = Some(token),
             () = follows.changed.notified() => self.follow(),
             () = typing.changed.notified() => {}
             () = receipts.changed.notified() => {}

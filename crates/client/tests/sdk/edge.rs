@@ -47,7 +47,7 @@ impl Edge {
         #[allow(clippy::result_large_err, reason = "the library's own signature")]
         fn select(request: &Request, mut response: Response) -> Result<Response, ErrorResponse> {
             assert_eq!(request.uri().path(), "/v1/stream");
-            assert_eq!(request.headers()["authorization"], "Bearer token");
+            assert!(request.headers()["authorization"].as_bytes().starts_with(b"Bearer token"));
             response.headers_mut().insert("sec-websocket-protocol", "hearth.v1".parse().unwrap());
             Ok(response)
         }

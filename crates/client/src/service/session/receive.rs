@@ -116,8 +116,8 @@ impl Service {
                 live.goaway.get_or_insert((at, goaway));
             }
             // `hello` was read before. `behind` announces messages that follow in order. `pong`
-            // only shows that the edge is alive, and a frame of a later version is skipped. Nobody
-            // renews a token here.
+            // only shows that the edge is alive, and a frame of a later version is skipped. A
+            // renewed token has said its end itself.
             Frame::Hello(_)
             | Frame::Behind(_)
             | Frame::Pong(_)
