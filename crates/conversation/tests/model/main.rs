@@ -15,7 +15,7 @@
 //! | late projection of a zombie | | `tests/properties.rs` |
 //!
 //! Moving a conversation between shards is a model of its own, in [`moving`]; what an edge delivers
-//! to its clients another, in [`delivery`].
+//! to its clients another, in [`delivery`]; what becomes of a message a third, in [`amendments`].
 //!
 //! The bounds here take seconds; `HEARTH_MODEL=full` searches larger ones. Every search prints how
 //! many states it saw.
@@ -23,6 +23,7 @@
 #![allow(clippy::unwrap_used)]
 
 mod across;
+mod amendments;
 mod delivery;
 mod lease;
 mod moving;

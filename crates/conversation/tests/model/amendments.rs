@@ -1,0 +1,245 @@
+//! One message, and everything that may race for it, in every order: its edit, its deletion,
+//! reactions, the removal of its author, retries, a takeover, and a zombie that projects late.
+//!
+//! The sequencer and the projections are those of production. After each step the rows must show
+//! what the acknowledged requests mean.
+
+use std::collections::BTreeMap;
+use std::hash::{Hash, Hasher};
+
+use hearth_conversation::log::LogFrame;
+use hearth_conversation::moving::DecisionContext;
+use hearth_conversation::projection::{
+    ClusteringKey, DedupeRow, MessageRow, Projection, ReactionRow, ReactorRow, RowId, StampedRow,
+    project,
+};
+use hearth_conversation::sequencer::{Conversation, Decision, LoadedConversation, LoadedMessage};
+use hearth_conversation::shard::Starts;
+use wire::command::{Actor, Amendment, Command, Draft, UserCommand};
+use wire::{ClientMsgId, ConversationId, Epoch, Slot, TenantId, UserId};
+
+use crate::search::{Model, Step, search};
+
+/// Ann owns the group, and Bob has written the message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Request {
+    BobEdits,
+    AnnDeletes,
+    AnnRemovesBob,
+    AnnReacts,
+    CatReacts,
+    CatTakesBack,
+}
+
+use Request::{AnnDeletes, AnnReacts, AnnRemovesBob, BobEdits, CatReacts, CatTakesBack};
+
+const REQUESTS: [Request; 6] =
+    [BobEdits, AnnDeletes, AnnRemovesBob, AnnReacts, CatReacts, CatTakesBack];
+
+#[derive(Clone, Copy, Debug)]
+enum Action {
+    /// For the first time, or again.
+    Ask(Request),
+    Takeover,
+    /// The first owner writes the rows of this slot once more.
+    ProjectLate(usize),
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mutant {
+    /// The store keeps the row that came last, whatever its stamp.
+    LastWriteWins,
+    /// A new owner does not read who has reacted.
+    ReactorsForgotten,
+    /// A new owner does not read what was acknowledged before.
+    DedupeForgotten,
+}
+
+struct Amendments(Option<Mutant>);
+
+#[derive(Clone)]
+struct State {
+    owner: Conversation,
+    epoch: Epoch,
+    log: Vec<LogFrame>,
+    rows: BTreeMap<RowId, StampedRow>,
+    acked: Vec<(Request, Epoch)>,
+}
+
+/// The rest follows from these, or is a cache.
+impl Hash for State {
+    fn hash<H: Hasher>(&self, hasher: &mut H) {
+        (self.epoch, &self.acked).hash(hasher);
+        self.rows.values().for_each(|row| row.stamp.hash(hasher));
+    }
+}
+
+fn user(name: &str) -> UserId {
+    UserId::new(name).unwrap()
+}
+
+fn draft(body: &str) -> Draft {
+    Draft::text(ClientMsgId::new(body).unwrap(), body)
+}
+
+impl Request {
+    fn command(self) -> (&'static str, UserCommand) {
+        let client_msg_id = ClientMsgId::new(format!("{self:?}")).unwrap();
+        let amend = |amendment| UserCommand::Amend { client_msg_id, seq: 1, amendment };
+        let react = |active| Amendment::React { emoji: "👍".into(), active };
+        match self {
+            BobEdits => ("bob", amend(Amendment::Edit(draft("edited")))),
+            AnnDeletes => ("ann", amend(Amendment::Delete)),
+            AnnRemovesBob => {
+                let remove = vec![user("bob")];
+                ("ann", UserCommand::ChangeMembers { add: vec![], remove, roles: vec![] })
+            }
+            AnnReacts => ("ann", amend(react(true))),
+            CatReacts => ("cat", amend(react(true))),
+            CatTakesBack => ("cat", amend(react(false))),
+        }
+    }
+}
+
+impl State {
+    fn read<T: Projection>(&self) -> impl Iterator<Item = T::Read> {
+        self.rows.values().filter_map(StampedRow::read::<T>)
+    }
+
+    /// Its place among the acknowledged requests.
+    fn place(&self, request: Request) -> Option<usize> {
+        self.acked.iter().position(|(acked, _)| *acked == request)
+    }
+
+    fn has(&self, request: Request) -> bool {
+        self.place(request).is_some()
+    }
+
+    fn check(&self) -> Result<(), String> {
+        let change = self.read::<MessageRow>().next().unwrap();
+        let message = change.event.message().unwrap();
+        let body = draft(if self.has(BobEdits) { "edited" } else { "first" }).body;
+        let is_deleted = self.has(AnnDeletes);
+        if message.is_deleted() != is_deleted || (message.draft.body == body) == is_deleted {
+            return Err(format!("the row shows {message:?}"));
+        }
+        let cat_reacts = self.place(CatReacts) > self.place(CatTakesBack);
+        let count: u32 = self.read::<ReactionRow>().map(|row| row.count).sum();
+        if !is_deleted && count != u32::from(self.has(AnnReacts)) + u32::from(cat_reacts) {
+            return Err(format!("the row counts {count} reactions"));
+        }
+        Ok(())
+    }
+}
+
+impl Amendments {
+    /// As an owner does it: reads what it lacks, decides, commits, projects.
+    fn ask(&self, state: &mut State, (by, command): (&str, UserCommand)) -> Decision {
+        let actor = Actor { tenant: TenantId::new("demo").unwrap(), user: user(by), device: None };
+        let command = Command::from(command);
+        if let Some(needed) = state.owner.needs_message(&actor, &command) {
+            let is_known = self.0 != Some(Mutant::ReactorsForgotten);
+            let own = state.read::<ReactorRow>().filter(|row| row.user == actor.user && row.active);
+            let loaded = LoadedMessage {
+                change: state.read::<MessageRow>().next(),
+                reactions: state.read::<ReactionRow>().map(|row| (row.emoji, row.count)).collect(),
+                of_user: own.filter(|_| is_known).map(|row| row.emoji).collect(),
+                replies: 0,
+            };
+            state.owner.load_message(state.owner.messages_generation(), &needed, loaded);
+        }
+        let key = command.client_msg_id().cloned().map(ClusteringKey::Send);
+        let seen = state.rows.values().find(|row| Some(&row.id.key) == key.as_ref());
+        let seen = seen.filter(|_| self.0 != Some(Mutant::DedupeForgotten));
+        let seen = seen.and_then(StampedRow::read::<DedupeRow>);
+        let (epoch, shard, starts) = (state.epoch, state.owner.id().shard, &Starts::default());
+        let moment = DecisionContext { now_ms: 1, shard, epoch, starts, edit_window_ms: None };
+        let decision = state.owner.decide(moment, &actor, command, seen.as_ref());
+        if let Decision::Commit(changes) = &decision {
+            let (slot, changes) =
+                (Slot(state.log.len() as u64), changes.iter().cloned().map(Into::into).collect());
+            let frame = LogFrame { epoch, slot, ts_ms: 1, changes, receipts: vec![] };
+            frame.changes.iter().for_each(|change| state.owner.apply(change, frame.at()).unwrap());
+            state.log.push(frame);
+            self.project(state, state.log.len() - 1);
+        }
+        decision
+    }
+
+    fn project(&self, state: &mut State, slot: usize) {
+        for row in project(&state.log[slot]) {
+            let is_newer = state.rows.get(&row.id).is_none_or(|known| known.stamp < row.stamp);
+            if is_newer || self.0 == Some(Mutant::LastWriteWins) {
+                state.rows.insert(row.id.clone(), row);
+            }
+        }
+    }
+
+    fn step(&self, mut state: State, action: Action) -> Result<State, String> {
+        match action {
+            Action::Ask(request) => {
+                let is_too_late = (request != AnnRemovesBob && state.has(AnnDeletes))
+                    || (request == BobEdits && state.has(AnnRemovesBob));
+                match (self.ask(&mut state, request.command()), state.has(request), is_too_late) {
+                    (Decision::Commit(_), false, false) => state.acked.push((request, state.epoch)),
+                    (Decision::Already(_), true, _) | (Decision::Refuse(_), false, true) => {}
+                    (wrong, ..) => return Err(format!("it is answered with {wrong:?}")),
+                }
+            }
+            Action::Takeover => {
+                let mut loaded = LoadedConversation::default();
+                state.rows.values().for_each(|row| loaded.add(row.id.kind, &row.value).unwrap());
+                (state.owner, state.epoch) =
+                    (Conversation::load(state.owner.id(), loaded), Epoch(2));
+            }
+            Action::ProjectLate(slot) => self.project(&mut state, slot),
+        }
+        state.check().map(|()| state)
+    }
+}
+
+impl Model for Amendments {
+    type State = State;
+    type Action = Action;
+
+    fn start(&self) -> State {
+        let group: ConversationId = "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap();
+        let (owner, rows) = (Conversation::empty(group), BTreeMap::new());
+        let mut state = State { owner, epoch: Epoch(1), log: vec![], rows, acked: vec![] };
+        let members = vec![user("bob"), user("cat")];
+        self.ask(&mut state, ("ann", UserCommand::CreateGroup { name: "tea".into(), members }));
+        self.ask(&mut state, ("bob", UserCommand::Send(draft("first"))));
+        state
+    }
+
+    fn steps(&self, state: &State, found: &mut Vec<Step<State, Action>>) {
+        let takeover = (state.epoch == Epoch(1)).then_some(Action::Takeover);
+        let late = (0..state.log.len()).filter(|slot| state.log[*slot].epoch < state.epoch);
+        for action in REQUESTS
+            .map(Action::Ask)
+            .into_iter()
+            .chain(takeover)
+            .chain(late.map(Action::ProjectLate))
+        {
+            found.push(Step { action, to: self.step(state.clone(), action) });
+        }
+    }
+
+    fn is_goal(&self, state: &State) -> bool {
+        state.acked.len() == REQUESTS.len()
+    }
+}
+
+#[test]
+fn a_message_shows_what_was_acknowledged_in_every_order_of_its_changes() {
+    let outcome = search(&Amendments(None), 100_000);
+    println!("{} states", outcome.states);
+    assert!(outcome.violation.is_none() && outcome.goals > 0, "{outcome:?}");
+}
+
+#[test]
+fn each_mutant_of_amendments_is_caught() {
+    for mutant in [Mutant::LastWriteWins, Mutant::ReactorsForgotten, Mutant::DedupeForgotten] {
+        assert!(search(&Amendments(Some(mutant)), 100_000).violation.is_some(), "{mutant:?}");
+    }
+}
