@@ -76,6 +76,8 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_millis(1_001);
 /// longer.
 const KEEPALIVE_TIMEOUT: Duration = Duration::from_millis(1_500);
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(3);
+/// A server that hangs up after the TLS handshake is asked so often again for its reason.
+const HANG_UP_RETRIES: u32 = 8;
 
 /// See [`Scylla::connect`].
 #[derive(Clone, Debug)]
@@ -329,11 +331,19 @@ async fn open(
     if credentials.has_login() {
         builder = builder.authenticator_provider(credentials.clone());
     }
-    let error = match builder.build().await {
-        Ok(session) => return Ok(session),
-        Err(error) => error,
+    // A server that refuses a certificate hangs up, and its reset may overtake the alert that says why.
+    let mut retries = if options.access.tls.is_some() { HANG_UP_RETRIES } else { 0 };
+    let (answer, error) = loop {
+        let error = match builder.build().await {
+            Ok(session) => return Ok(session),
+            Err(error) => error,
+        };
+        match Answer::of(&error, &options.access) {
+            Answer::Nonsense if retries > 0 => retries -= 1,
+            answer => break (answer, error),
+        }
     };
-    let refused = match Answer::of(&error, &options.access) {
+    let refused = match answer {
         Answer::Refused(refused) => Some(refused),
         Answer::Nonsense if options.access.tls.is_none() && speaks_tls(options).await => {
             Some(Refused::TlsMissing)
