@@ -91,6 +91,8 @@ const EXPLORED: RangeInclusive<u64> = 1..=40;
 const RELAYED: RangeInclusive<u64> = 100..=107;
 /// These failed once: the edges of a region did not agree on which of them is the presence hub.
 const TWO_HUBS: [u64; 2] = [6, 23];
+/// A relayed change overtook the owner's answer to a watch, and a waiting `sync` skipped messages.
+const OVERTAKEN: u64 = 1_798_165_187_073;
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -233,6 +235,7 @@ fn the_same_drawn_seeds_as_ever_hold() {
 fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
+    holds(&run_of(&draw::of_seed(OVERTAKEN), OVERTAKEN));
     explored_hold(RELAYED, None, two_edges);
 }
 

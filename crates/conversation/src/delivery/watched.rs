@@ -128,17 +128,24 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
         };
         who.answered();
         let waiting = Waiting::new(who, StartAt::After(ver));
-        self.subscribe(waiting, cursor).into_iter().collect()
+        self.subscribe(waiting, cursor, None).into_iter().collect()
     }
 
-    fn subscribe(&mut self, waiting: Waiting<S>, cursor: u64) -> Option<Effect<S>> {
+    /// `head`: as the owner has answered.
+    fn subscribe(
+        &mut self,
+        waiting: Waiting<S>,
+        cursor: u64,
+        head: Option<Place>,
+    ) -> Option<Effect<S>> {
         let Waiting { who, from, readds, pause, .. } = waiting;
         let (state, backfill) = match from {
             StartAt::Now { at_ver } if at_ver > cursor + 1 => (State::After(at_ver - 1), None),
             StartAt::After(ver) if ver > cursor => (State::After(ver), None),
             StartAt::After(ver) if ver < cursor => {
                 self.recent.get_or_insert_default();
-                let have = Place { ver, seq: 0 };
+                // A `sync` that waits brings the messages up to this seq.
+                let have = head.filter(|head| head.ver == ver).unwrap_or(Place { ver, seq: 0 });
                 (State::Paused, Some(Effect::Backfill { to: who.clone(), have, overflow: None }))
             }
             StartAt::Now { .. } | StartAt::After(_) => (State::Live, None),
@@ -296,23 +303,10 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
             if is_ahead && let StartAt::Now { at_ver } = waiting.from {
                 waiting.from = StartAt::After(head.ver.max(at_ver.saturating_sub(1)));
             }
-            effects.extend(self.subscribe(waiting, cursor));
+            effects.extend(self.subscribe(waiting, cursor, Some(head)));
         }
         self.pause_pending(&mut effects);
         effects
-    }
-
-    /// Pauses those who wanted it, as far as it can be told now what they have.
-    fn pause_pending(&mut self, effects: &mut Vec<Effect<S>>) {
-        let Some(have) = self.place else { return };
-        for subscriber in &mut self.subscribers {
-            if subscriber.pause && subscriber.state.is_live_at(have.ver) {
-                (subscriber.pause, subscriber.state) = (false, State::Paused);
-                self.recent.get_or_insert_default();
-                let to = subscriber.who.clone();
-                effects.push(Effect::Backfill { to, have, overflow: None });
-            }
-        }
     }
 
     /// Those who wait for the answer to this watch.

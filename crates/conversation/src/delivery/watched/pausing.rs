@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use super::Watched;
 use crate::delivery::subscriber::State;
 use crate::delivery::{
-    Delivered, Outboxes, Pause, Place, Progress, Pushed, Rejoined, Subscriber, SubscriberId,
+    Delivered, Effect, Outboxes, Pause, Place, Progress, Pushed, Rejoined, Subscriber, SubscriberId,
 };
 use crate::edge_cursor::EdgeCursor;
 
@@ -32,6 +32,19 @@ impl<S: Subscriber, E: Delivered> Watched<S, E> {
                 Some(Pause::Pending)
             }
             (State::Gone, _) => None,
+        }
+    }
+
+    /// Pauses those who wanted it, as far as it can be told now what they have.
+    pub(super) fn pause_pending(&mut self, effects: &mut Vec<Effect<S>>) {
+        let Some(have) = self.place else { return };
+        for subscriber in &mut self.subscribers {
+            if subscriber.pause && subscriber.state.is_live_at(have.ver) {
+                (subscriber.pause, subscriber.state) = (false, State::Paused);
+                self.recent.get_or_insert_default();
+                let to = subscriber.who.clone();
+                effects.push(Effect::Backfill { to, have, overflow: None });
+            }
         }
     }
 
