@@ -101,9 +101,26 @@ impl Job {
         }
     }
 
+    /// No message before the changes has a higher seq. The place of a join has no seq: its `ver`
+    /// bounds it, because the first change is no message.
+    pub(super) fn seq_max(&self) -> u64 {
+        match self.have() {
+            Place { ver, seq: 0 } => ver.saturating_sub(1),
+            Place { seq, .. } => seq,
+        }
+    }
+
+    /// Whether the message that was sent at this place stands before the changes.
+    pub(super) fn is_before_changes(&self, sent: Place) -> bool {
+        match self.have() {
+            Place { ver, seq: 0 } => sent.ver <= ver,
+            Place { seq, .. } => sent.seq <= seq,
+        }
+    }
+
     /// On with the messages after `after`, or with the changes if there are no more messages.
     pub(super) fn ask_after(&mut self, after: u64) {
-        let is_done = after >= self.have().seq;
+        let is_done = after >= self.seq_max();
         self.step = if is_done { Step::Changes } else { Step::Messages { after } };
     }
 
@@ -129,18 +146,33 @@ impl Job {
 mod tests {
     use super::*;
 
-    #[test]
-    fn a_second_sync_starts_over_without_losing_the_place_of_the_changes() {
-        let mut job = Job {
+    fn job(step: Step, have: Place) -> Job {
+        Job {
             generation: 1,
-            step: Step::Changes,
-            progress: Progress::from(Place { ver: 9, seq: 7 }),
-            live_until: Place { ver: 9, seq: 7 },
+            step,
+            progress: Progress::from(have),
+            live_until: have,
             syncs: Vec::new(),
             slow: false,
             probed: false,
             since: Instant::now(),
-        };
+        }
+    }
+
+    #[test]
+    fn a_sync_by_seq_that_meets_the_backfill_of_a_join_skips_no_message() {
+        let mut job = job(Step::Changes, Place { ver: 9, seq: 0 });
+        assert_eq!(job.restart(SyncAfter::Seq(3)), None);
+        assert_eq!(job.step, Step::Messages { after: 3 });
+        assert!(job.is_before_changes(Place { ver: 9, seq: 5 }));
+        assert!(!job.is_before_changes(Place { ver: 11, seq: 6 }), "it comes as a change");
+        job.ask_after(job.seq_max());
+        assert_eq!((job.step, job.have().ver), (Step::Changes, 9));
+    }
+
+    #[test]
+    fn a_second_sync_starts_over_without_losing_the_place_of_the_changes() {
+        let mut job = job(Step::Changes, Place { ver: 9, seq: 7 });
         for (after, step) in
             [(3, Step::Messages { after: 3 }), (7, Step::Changes), (0, Step::Messages { after: 0 })]
         {
@@ -151,16 +183,7 @@ mod tests {
 
     #[test]
     fn a_sync_by_ver_brings_every_change_or_tells_where_to_go_on() {
-        let mut job = Job {
-            generation: 1,
-            step: Step::Await { after: SyncAfter::Ver(5) },
-            progress: Progress::default(),
-            live_until: Place::default(),
-            syncs: Vec::new(),
-            slow: false,
-            probed: false,
-            since: Instant::now(),
-        };
+        let mut job = job(Step::Await { after: SyncAfter::Ver(5) }, Place::default());
         let have = Place { ver: 5 + SYNC_CHANGES, seq: 900 };
         assert_eq!(job.begin(SyncAfter::Ver(5), have), None);
         assert_eq!((job.step, job.have().ver), (Step::Changes, 5));

@@ -246,15 +246,11 @@ impl Runner {
                 return self.admitted(conversation, after);
             }
             (Step::Messages { after }, Ok(Answer::History { messages, has_more, .. })) => {
-                let up_to = job.have().seq;
-                let last = messages
-                    .iter()
-                    .filter_map(|change| seq(change))
-                    .next_back()
-                    .filter(|_| has_more);
-                let next = last.unwrap_or(up_to).max(after);
+                let last = messages.iter().filter_map(|change| place(change)).next_back();
+                let last = last.filter(|last| has_more && job.is_before_changes(*last));
+                let next = last.map_or(job.seq_max(), |last| last.seq).max(after);
                 let wanted = |change: &wire::change::Recorded| {
-                    seq(change).is_some_and(|n| n > after && n <= up_to)
+                    place(change).is_some_and(|at| at.seq > after && job.is_before_changes(at))
                 };
                 let messages = messages
                     .into_iter()
@@ -481,6 +477,7 @@ fn not_a_member() -> Refusal {
     Refusal::new(ErrorCode::NotAMember, "you are not a member of this conversation")
 }
 
-fn seq(change: &wire::change::Change) -> Option<u64> {
-    change.event.message().map(|message| message.seq)
+/// Where a message of history was sent.
+fn place(change: &wire::change::Change) -> Option<Place> {
+    change.event.message().map(|message| Place { ver: change.ver, seq: message.seq })
 }
