@@ -6,7 +6,8 @@
 //! has taken it. When the budget is used up, the next question waits; when a user has their share,
 //! their next question waits, and nobody else's. So it does when a user has had many bytes in a
 //! short time, whether or not they read them: a large page costs cores and edge more than all else
-//! that a user may ask.
+//! that a user may ask. Even within a burst their pages travel one after the other, so that acks on
+//! the same link get in between.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,6 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
+use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::command::Actor;
 use wire::{TenantId, UserId};
 
@@ -24,6 +26,10 @@ const UNIT_BYTES: usize = 1_024;
 const SHARES: usize = 16;
 /// How much a user may have at once, as time at their pace.
 const BURST: Duration = Duration::from_secs(4);
+/// Within a burst, pages come so many times faster than the user's pace.
+const PEAK: u32 = 8;
+/// How long a question waits for the user's last page. That may be of a home that is far, or lost.
+const OVERLAP: Duration = Duration::from_millis(15);
 
 /// See the module.
 pub(crate) struct Budget {
@@ -36,8 +42,16 @@ pub(crate) struct Budget {
 /// What one user may have.
 struct Share {
     room: Arc<Semaphore>,
-    /// When everything that they had is paid for at their pace.
-    paid: Mutex<Instant>,
+    paid: Mutex<Paid>,
+    /// Held by the question whose turn it is. It names the page before: that has come when this is
+    /// cancelled.
+    last_page: tokio::sync::Mutex<Option<CancellationToken>>,
+}
+
+/// When everything that a user had is paid for.
+struct Paid {
+    at_pace: Instant,
+    at_peak: Instant,
 }
 
 /// Memory that is held. Dropped, it is free again.
@@ -46,6 +60,8 @@ pub(crate) struct Held {
     total: OwnedSemaphorePermit,
     user: Arc<Share>,
     bytes_per_second: u32,
+    /// Until the page has come.
+    under_way: Option<DropGuard>,
 }
 
 fn units(bytes: usize) -> u32 {
@@ -76,18 +92,17 @@ impl Budget {
         let user = self.share(actor);
         // What is their own first: whoever waits for that stands in nobody's way.
         let share = user.room.clone().acquire_many_owned(units).await.ok()?;
-        while let Some(paid) = user.owes_until() {
-            tokio::time::sleep_until(paid).await;
-        }
+        let under_way = Some(user.turn().await);
         let total = self.total.clone().acquire_many_owned(units).await.ok()?;
-        Some(Held { share, total, user, bytes_per_second })
+        Some(Held { share, total, user, bytes_per_second, under_way })
     }
 
     fn share(&self, actor: &Actor) -> Arc<Share> {
         let key = (actor.tenant.clone(), actor.user.clone());
         let new = || {
             let room = Arc::new(Semaphore::new(self.share_units as usize));
-            Arc::new(Share { room, paid: Mutex::new(Instant::now()) })
+            let paid = Mutex::new(Paid { at_pace: Instant::now(), at_peak: Instant::now() });
+            Arc::new(Share { room, paid, last_page: tokio::sync::Mutex::default() })
         };
         self.lock().entry(key).or_insert_with(new).clone()
     }
@@ -96,7 +111,7 @@ impl Budget {
     /// bytes.
     pub(crate) fn tidy(&self) -> usize {
         let now = Instant::now();
-        self.lock().retain(|_, share| Arc::strong_count(share) > 1 || *share.paid() > now);
+        self.lock().retain(|_, share| Arc::strong_count(share) > 1 || share.paid().at_pace > now);
         let free = self.total.available_permits();
         (self.total_units as usize).saturating_sub(free) * UNIT_BYTES
     }
@@ -107,18 +122,35 @@ impl Budget {
 }
 
 impl Share {
+    /// Waits until the user may ask for the next page.
+    async fn turn(&self) -> DropGuard {
+        let mut last_page = self.last_page.lock().await;
+        if let Some(page) = &*last_page {
+            _ = tokio::time::timeout(OVERLAP, page.cancelled()).await;
+        }
+        while let Some(paid) = self.owes_until() {
+            tokio::time::sleep_until(paid).await;
+        }
+        last_page.insert(CancellationToken::new()).clone().drop_guard()
+    }
+
     /// When the user may have the next page, if not now.
     fn owes_until(&self) -> Option<Instant> {
-        self.paid().checked_sub(BURST).filter(|at| *at > Instant::now())
+        let paid = self.paid();
+        // Small pages are not spaced: no timer is that fine.
+        let until = paid.at_pace.checked_sub(BURST).max(paid.at_peak.checked_sub(OVERLAP));
+        until.filter(|at| *at > Instant::now())
     }
 
     fn charge(&self, bytes: usize, bytes_per_second: u32) {
         let seconds = bytes as f64 / f64::from(bytes_per_second.max(1));
+        let (cost, now) = (Duration::from_secs_f64(seconds), Instant::now());
         let mut paid = self.paid();
-        *paid = (*paid).max(Instant::now()) + Duration::from_secs_f64(seconds);
+        paid.at_pace = paid.at_pace.max(now) + cost;
+        paid.at_peak = paid.at_peak.max(now) + cost / PEAK;
     }
 
-    fn paid(&self) -> MutexGuard<'_, Instant> {
+    fn paid(&self) -> MutexGuard<'_, Paid> {
         self.paid.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -128,6 +160,7 @@ impl Held {
     /// More than was held is not counted.
     pub(crate) fn keep(&mut self, bytes: usize) {
         self.user.charge(bytes, self.bytes_per_second);
+        self.under_way = None;
         for permit in [&mut self.share, &mut self.total] {
             let surplus = permit.num_permits().saturating_sub(units(bytes) as usize);
             drop(permit.split(surplus));
@@ -189,16 +222,35 @@ mod tests {
             small.keep(1_024);
             drop(hold("ann").expect("and for no page that never came"));
         }
-        let pages = (0..100).map_while(|_| hold("ann")).map(|mut page| page.keep(MIB)).count();
-        assert_eq!(pages, 4, "a burst of four seconds");
+        let burst = async || {
+            let mut pages = 0;
+            while let Some(mut page) = hold("ann") {
+                page.keep(MIB);
+                pages += 1;
+                assert!(hold("ann").is_none(), "large pages are spaced");
+                tokio::time::advance(Duration::from_secs(1) / PEAK).await;
+            }
+            pages
+        };
+        assert_eq!(burst().await, 5, "a burst of four seconds, and the time that it takes");
         assert!(hold("bob").is_some());
         budget.tidy();
         assert!(hold("ann").is_none(), "what she owes is remembered");
         tokio::time::advance(Duration::from_secs(2)).await;
-        assert_eq!((0..100).map_while(|_| hold("ann")).map(|mut page| page.keep(MIB)).count(), 2);
+        assert_eq!(burst().await, 2);
         tokio::time::advance(BURST * 2).await;
         budget.tidy();
         assert!(budget.lock().is_empty());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_page_waits_for_the_one_before_it_but_not_for_a_lost_home() {
+        let (budget, ann) = (Budget::new(1_024 * MIB), actor("ann"));
+        let hold = || budget.hold(&ann, MIB, u32::MAX);
+        let _lost = hold().await.unwrap();
+        assert!(hold().now_or_never().is_none());
+        hold().await.unwrap().keep(1);
+        assert!(hold().now_or_never().is_some());
     }
 
     #[tokio::test(start_paused = true)]
