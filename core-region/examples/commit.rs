@@ -90,7 +90,7 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
         world.clone(),
         core_mesh,
         embedded.store(node.region),
-        Consumers::new().with(InboxNotifier::default),
+        Consumers::new().with(InboxNotifier::of_core()),
     ));
     let durability = world.tenants[0].durability;
     let mut shards = world.shards_homed_in(node.region);

@@ -6,6 +6,7 @@
 //! After a failure some commands are sent twice; `at_ver` makes the second one nothing.
 
 mod activity;
+mod pace;
 
 use std::num::NonZeroUsize;
 use std::sync::Arc;
@@ -13,15 +14,17 @@ use std::sync::Arc;
 use async_trait::async_trait;
 use conversation::directory::letters;
 use conversation::log::LogFrame;
-use futures_util::future::{OptionFuture, join, join_all};
+use futures_util::future::{Either, FutureExt as _, OptionFuture, join, join_all};
 use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep_until};
 use wire::change::{Blocked, Change, Event, ProfileChanged, Setting};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use self::activity::ActivityNotes;
+use self::pace::Pace;
 use super::{Consumer, ConsumerContext, ConsumerError, Done};
 use crate::retry::retry_forever;
 
@@ -37,12 +40,16 @@ type Facts = (TenantId, Option<SmolStr>);
 pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
+    pace: Arc<Pace>,
     activity: ActivityNotes,
 }
 
-impl Default for InboxNotifier {
-    fn default() -> Self {
-        Self {
+impl InboxNotifier {
+    /// Makes the notifiers of one core, for [`Consumers::with`](super::Consumers::with).
+    pub fn of_core() -> impl Fn() -> Self + Send + Sync {
+        let pace = Arc::<Pace>::default();
+        move || Self {
+            pace: pace.clone(),
             facts: LruCache::new(FACTS_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             activity: ActivityNotes::default(),
@@ -75,8 +82,17 @@ impl Consumer for InboxNotifier {
         let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
         let sent: Vec<_> = commands
             .into_iter()
-            .map(|(stream, actor, command)| {
-                let answer = context.ask(stream, actor, command);
+            .enumerate()
+            .map(|(index, (stream, actor, command))| {
+                let answer = match self.pace.slot(index, Instant::now()) {
+                    None => Either::Left(context.ask(stream, actor, command)),
+                    // Later notes may pass it: `at_ver` orders them.
+                    Some(slot) => {
+                        let context = context.clone();
+                        let ask = move |()| context.ask(stream, actor, command);
+                        Either::Right(sleep_until(slot).then(ask))
+                    }
+                };
                 async move {
                     if let Err(refusal) = answer.await {
                         tracing::error!(?refusal, %stream, "a note was refused and is left out");

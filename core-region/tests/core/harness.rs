@@ -22,7 +22,7 @@ pub(crate) const DEADLINE: Duration = Duration::from_secs(30);
 
 /// What every core runs, if a test says nothing else.
 pub(crate) fn consumers() -> Consumers {
-    Consumers::new().with(InboxNotifier::default)
+    Consumers::new().with(InboxNotifier::of_core())
 }
 
 /// One region with two cores.

@@ -23,7 +23,7 @@ use crate::api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus, Shard
 
 /// What follows the shard logs of every core.
 fn consumers() -> Consumers {
-    Consumers::new().with(InboxNotifier::default)
+    Consumers::new().with(InboxNotifier::of_core())
 }
 
 /// A move that has not arrived by then is not waited for: it goes on by itself.

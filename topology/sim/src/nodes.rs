@@ -188,7 +188,7 @@ async fn assemble(
     let world = Arc::clone(&material.world);
     let part = match node.role {
         NodeRole::Core => {
-            let consumers = Consumers::new().with(InboxNotifier::default);
+            let consumers = Consumers::new().with(InboxNotifier::of_core());
             let options = CoreOptions::new(node.clone(), world, mesh.clone(), store, consumers);
             Part::Core(Core::start(options))
         }
