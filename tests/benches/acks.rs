@@ -11,7 +11,7 @@ use mio::{Events, Poll};
 
 use crate::control::{self, GroupCommitServer};
 use crate::wires::Wire;
-use crate::{cpu_s, median, people, pid_of};
+use crate::{cpu_s, median_of, people, pid_of};
 
 const SENDERS: usize = 64;
 const BODY: usize = 256;
@@ -42,16 +42,15 @@ pub(crate) fn run() {
         rows[1].push(one_senders.round(|| cpu_s(pid_of(one.dir()))));
         rows[2].push(three_senders.round(|| cpu_s(pid_of(three.dir()))));
     }
-    let pick = |row: &[Outcome], what: fn(&Outcome) -> f64| median(row.iter().map(what).collect());
-    let control = pick(&rows[0], |outcome| outcome.acks_per_s);
+    let control = median_of(&rows[0], |outcome| outcome.acks_per_s);
     for (name, row) in ["bare group commit", "one region", "three regions"].iter().zip(&rows) {
-        let rate = pick(row, |outcome| outcome.acks_per_s);
+        let rate = median_of(row, |outcome| outcome.acks_per_s);
         println!(
             "  {name:<18} {rate:>8.0} acks/s ({:.3}x)  p50 {:.2} ms  p99 {:.2} ms  server CPU {:.1} ms per 1,000",
             rate / control,
-            pick(row, |outcome| outcome.p50_ms),
-            pick(row, |outcome| outcome.p99_ms),
-            pick(row, |outcome| outcome.cpu_ms_per_1000),
+            median_of(row, |outcome| outcome.p50_ms),
+            median_of(row, |outcome| outcome.p99_ms),
+            median_of(row, |outcome| outcome.cpu_ms_per_1000),
         );
     }
 }

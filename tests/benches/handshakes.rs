@@ -16,7 +16,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio_rustls::TlsAcceptor;
 
 use crate::tls::{self, TlsWire};
-use crate::{cpu_s, median, pid_of};
+use crate::{cpu_s, median_of, pid_of};
 
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(4);
@@ -37,15 +37,13 @@ pub(crate) fn run() {
         rows[0].push(round(&bare.addr, || crate::cpu_s_of(&bare.stat)));
         rows[1].push(round(edge, || cpu_s(pid)));
     }
-    let pick =
-        |row: &[(f64, f64)], what: fn(&(f64, f64)) -> f64| median(row.iter().map(what).collect());
-    let control = pick(&rows[0], |row| row.0);
+    let control = median_of(&rows[0], |row| row.0);
     for (name, row) in ["bare accept loop", "an edge"].iter().zip(&rows) {
-        let rate = pick(row, |row| row.0);
+        let rate = median_of(row, |row| row.0);
         println!(
             "  {name:<18} {rate:>7.0} handshakes/s ({:.2}x)  server CPU {:.0} us each",
             rate / control,
-            pick(row, |row| row.1)
+            median_of(row, |row| row.1)
         );
     }
 }

@@ -86,6 +86,10 @@ fn median(mut values: Vec<f64>) -> f64 {
     values[values.len() / 2]
 }
 
+fn median_of<T>(runs: &[T], figure: fn(&T) -> f64) -> f64 {
+    median(runs.iter().map(figure).collect())
+}
+
 /// The process that runs a mesh.
 fn pid_of(dir: &std::path::Path) -> u32 {
     let text = std::fs::read_to_string(dir.join("hearth.json")).unwrap();

@@ -9,7 +9,7 @@ use hearth_stories::mesh::Mesh;
 
 use crate::acks::{Outcome, Senders};
 use crate::wires::Wire;
-use crate::{cpu_s, median, people, pid_of};
+use crate::{cpu_s, median_of, people, pid_of};
 
 const READERS: usize = 100;
 const SENDERS: usize = 16;
@@ -43,14 +43,13 @@ pub(crate) fn run() {
         says.store(with == 1, Ordering::Relaxed);
         rows[with].push(senders.round(|| cpu_s(pid_of(dir))));
     }
-    let pick = |row: &[Outcome], what: fn(&Outcome) -> f64| median(row.iter().map(what).collect());
-    let rates = [0, 1].map(|row| pick(&rows[row], |outcome| outcome.acks_per_s));
+    let rates = [0, 1].map(|row| median_of(&rows[row], |outcome| outcome.acks_per_s));
     for (name, row) in ["without", "with receipts"].iter().zip(&rows) {
         println!(
             "  {name:<14} {:>8.0} acks/s  p99 {:.2} ms  server CPU {:.1} ms per 1,000",
-            pick(row, |outcome| outcome.acks_per_s),
-            pick(row, |outcome| outcome.p99_ms),
-            pick(row, |outcome| outcome.cpu_ms_per_1000),
+            median_of(row, |outcome| outcome.acks_per_s),
+            median_of(row, |outcome| outcome.p99_ms),
+            median_of(row, |outcome| outcome.cpu_ms_per_1000),
         );
     }
     println!("  with to without: {:.3}x", rates[1] / rates[0]);

@@ -9,7 +9,7 @@ use hearth_stories::mesh::Mesh;
 
 use crate::handshakes::Bare;
 use crate::tls::{self, TlsWire};
-use crate::{cpu_s, cpu_s_of, median, people, pid_of};
+use crate::{cpu_s, cpu_s_of, median_of, people, pid_of};
 
 const SESSIONS: usize = 5_000;
 /// So many wait for the server at any time.
@@ -49,15 +49,13 @@ pub(crate) fn run() {
         rows[0].push(storm(shake_hands, || cpu_s_of(&bare.stat)));
         rows[1].push(storm(begin, || cpu_s(pid)));
     }
-    let pick =
-        |row: &[(f64, f64)], what: fn(&(f64, f64)) -> f64| median(row.iter().map(what).collect());
-    let control = pick(&rows[0], |row| row.0);
+    let control = median_of(&rows[0], |row| row.0);
     for (name, row) in ["bare accept loop", "sessions of an edge"].iter().zip(&rows) {
-        let rate = pick(row, |row| row.0);
+        let rate = median_of(row, |row| row.0);
         println!(
             "  {name:<20} {rate:>7.0}/s ({:.2}x)  server CPU {:.0} us each",
             rate / control,
-            pick(row, |row| row.1)
+            median_of(row, |row| row.1)
         );
     }
     println!("  told to come later: {} times", later.into_inner());

@@ -18,6 +18,8 @@ pub const TIMEOUT: Duration = Duration::from_secs(10);
 pub struct Edge {
     listener: net::Listener,
     pub url: String,
+    /// What a client must show.
+    pub token: String,
 }
 
 pub struct Conn(WebSocketStream<net::Stream>);
@@ -26,7 +28,7 @@ impl Edge {
     pub async fn start() -> Self {
         let listener = net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
         let url = format!("http://{}", listener.local_addr().unwrap());
-        Self { listener, url }
+        Self { listener, url, token: "token".to_owned() }
     }
 
     async fn stream(&mut self) -> net::Stream {
@@ -44,14 +46,14 @@ impl Edge {
 
     /// The same with a ticket to go on with.
     pub async fn admit_with(&mut self, ticket: &str) -> Conn {
-        #[allow(clippy::result_large_err, reason = "the library's own signature")]
-        fn select(request: &Request, mut response: Response) -> Result<Response, ErrorResponse> {
-            assert_eq!(request.uri().path(), "/v1/stream");
-            assert!(request.headers()["authorization"].as_bytes().starts_with(b"Bearer token"));
-            response.headers_mut().insert("sec-websocket-protocol", "hearth.v1".parse().unwrap());
-            Ok(response)
-        }
         let stream = self.stream().await;
+        #[allow(clippy::result_large_err, reason = "the library's own signature")]
+        let select = |request: &Request, mut response: Response| {
+            assert_eq!(request.uri().path(), "/v1/stream");
+            assert_eq!(request.headers()["authorization"], format!("Bearer {}", self.token));
+            response.headers_mut().insert("sec-websocket-protocol", "hearth.v1".parse().unwrap());
+            Ok::<_, ErrorResponse>(response)
+        };
         let mut conn = Conn(accept_hdr_async(stream, select).await.unwrap());
         conn.say(json!({"type": "hello", "payload": {
             "session_id": "1", "user_id": "me", "tenant": "demo", "device_id": "d", "region": "here", "edge": "1",

@@ -16,6 +16,7 @@ fn token(exp: u64) -> String {
 #[tokio::test]
 async fn a_later_token_is_shown_on_the_same_session_and_the_same_token_is_not() {
     let mut edge = Edge::start().await;
+    edge.token = token(8);
     let asked = AtomicUsize::new(0);
     let tokens = Arc::new(move || {
         let is_cached = asked.fetch_add(1, Ordering::Relaxed) < 2;

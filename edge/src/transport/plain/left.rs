@@ -8,13 +8,12 @@ use conversation::delivery::Delivered as _;
 use conversation::delivery::cursor::{ChangeAt, Has};
 use futures_util::future::join_all;
 use wire::change::Event;
-use wire::command::{Answer, Delivery, Query, Refusal};
+use wire::command::{Delivery, Refusal};
 use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
-use super::missing::search;
+use super::missing::{changes, search};
 use crate::session::encoded::Encoded;
-use crate::session::frame::internal;
 use crate::shared::Shared;
 
 /// The `conversation.left` of a user, and its place. None: the home does not answer.
@@ -52,16 +51,4 @@ pub(super) async fn since(
         Some((id, Some((at, shared.route.encoder.encode(leave).seen_by(user)?))))
     };
     Ok(join_all(noted.into_iter().map(read)).await.into_iter().flatten().collect())
-}
-
-async fn changes(
-    shared: &Shared,
-    id: ConversationId,
-    after_ver: u64,
-    limit: u16,
-) -> Result<Vec<Delivery>, Refusal> {
-    match shared.route.query(id, None, Query::Changes { after_ver, limit }).await? {
-        Answer::Changes { changes, .. } => Ok(changes),
-        _ => Err(internal()),
-    }
 }

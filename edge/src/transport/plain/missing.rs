@@ -8,7 +8,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream;
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
-use wire::command::{Answer, Query, Refusal};
+use wire::command::{Answer, Delivery, Query, Refusal};
 use wire::limits::SYNC_CHANGES;
 
 use super::Found;
@@ -76,11 +76,7 @@ pub(super) async fn search(
     let (mut had, mut lacked) = (0, up_to + 1);
     while had + 1 < lacked && up_to + 1 - lacked <= SYNC_CHANGES {
         let after_ver = had.max(lacked.saturating_sub(1 + u64::from(PAGE)));
-        let query = Query::Changes { after_ver, limit: PAGE };
-        let changes = match shared.route.query(conversation, None, query).await? {
-            Answer::Changes { changes, .. } => changes,
-            _ => return Err(internal()),
-        };
+        let changes = changes(shared, conversation, after_ver, PAGE).await?;
         let mut is_news = false;
         for change in changes.iter().map(|delivery| &delivery.change) {
             if change.ver >= lacked {
@@ -100,4 +96,16 @@ pub(super) async fn search(
         }
     }
     Ok(lacked - 1)
+}
+
+pub(super) async fn changes(
+    shared: &Shared,
+    id: ConversationId,
+    after_ver: u64,
+    limit: u16,
+) -> Result<Vec<Delivery>, Refusal> {
+    match shared.route.query(id, None, Query::Changes { after_ver, limit }).await? {
+        Answer::Changes { changes, .. } => Ok(changes),
+        _ => Err(internal()),
+    }
 }
