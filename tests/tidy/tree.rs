@@ -48,7 +48,11 @@ pub(super) fn files() -> Vec<String> {
         for entry in entries.map(|entry| entry.expect("a folder can be read to its end")) {
             let path = folder.join(entry.file_name());
             let text = path.to_str().expect("names of files are UTF-8").replace('\\', "/");
-            if text == ".git" || ignored.iter().any(|line| line.strip_prefix('/') == Some(&text)) {
+            let ignores = |line: &String| match line.strip_prefix('/') {
+                Some(from_root) => from_root == text,
+                None => path.ends_with(line),
+            };
+            if text == ".git" || ignored.iter().any(ignores) {
                 continue;
             }
             match entry.file_type() {

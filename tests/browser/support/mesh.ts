@@ -1,0 +1,65 @@
+// A real `hearth up` in a folder of its own.
+
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { createInterface } from "node:readline";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+
+export const ROOT = fileURLToPath(new URL("../../..", import.meta.url));
+const HEARTH = process.env.HEARTH_BIN ?? join(ROOT, "target/debug/hearth");
+
+export interface Region {
+  name: string;
+  edge: string;
+  admin: string;
+}
+
+export class Mesh {
+  private constructor(
+    private readonly child: ChildProcess,
+    private readonly folder: string,
+    readonly regions: Region[],
+  ) {}
+
+  /** `world` is the text of a world file; without it the mesh has the three default regions. */
+  static async up({ world, args = [] }: { world?: string; args?: string[] } = {}): Promise<Mesh> {
+    const folder = await mkdtemp(join(tmpdir(), "hearth-"));
+    const command = ["up", "--json", "--data", join(folder, "data"), ...args];
+    if (world) {
+      await writeFile(join(folder, "world.toml"), world);
+      command.push("--world", join(folder, "world.toml"));
+    }
+    const child = spawn(HEARTH, command, { stdio: ["ignore", "pipe", "pipe"] });
+    process.once("exit", () => child.kill("SIGKILL"));
+    let log = "";
+    child.stderr.on("data", (text) => {
+      log = (log + text).slice(-4_096);
+    });
+    for await (const line of createInterface(child.stdout)) {
+      const said = JSON.parse(line);
+      if (said.ready) return new Mesh(child, folder, said.regions);
+    }
+    throw new Error(`hearth up ended before it was ready: ${log}`);
+  }
+
+  region(name: string): Region {
+    const region = this.regions.find((region) => region.name === name);
+    if (!region) throw new Error(`the mesh has no region ${name}`);
+    return region;
+  }
+
+  /** Runs a command of `hearth` against this mesh, and returns its output. */
+  async run(...args: string[]): Promise<string> {
+    const env = { ...process.env, HEARTH_DATA: join(this.folder, "data") };
+    return (await promisify(execFile)(HEARTH, args, { env })).stdout.trim();
+  }
+
+  async stop(): Promise<void> {
+    if (this.child.kill("SIGKILL")) await once(this.child, "exit");
+    await rm(this.folder, { recursive: true });
+  }
+}
