@@ -1,0 +1,38 @@
+/** The changes of one conversation that arrived but may not be delivered yet, by `ver`. Pure. */
+
+import type { Change } from "../events.ts";
+
+export const HELD_MAX = 2_048;
+
+/** When it is full, the newest change is dropped and so is every later one: no new gap opens. */
+export class HeldChanges {
+  #changes: Change[] = [];
+  #droppedFromVer = Infinity;
+
+  get first(): Change | undefined {
+    return this.#changes[0];
+  }
+
+  get overflowed(): boolean {
+    return this.#droppedFromVer < Infinity;
+  }
+
+  add(change: Change): void {
+    const { ver } = change.payload;
+    if (ver >= this.#droppedFromVer) return;
+    const before = this.#changes.findLastIndex((held) => held.payload.ver <= ver);
+    if (this.#changes[before]?.payload.ver === ver) return;
+    this.#changes.splice(before + 1, 0, change);
+    const [dropped] = this.#changes.splice(HELD_MAX);
+    if (dropped) this.#droppedFromVer = dropped.payload.ver;
+  }
+
+  shift(): void {
+    this.#changes.shift();
+  }
+
+  clear(): void {
+    this.#changes = [];
+    this.#droppedFromVer = Infinity;
+  }
+}

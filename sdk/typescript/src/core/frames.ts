@@ -1,0 +1,64 @@
+/** The envelopes of the stream, and the check that keeps a poison frame out of the outbox. Pure. */
+
+import { HearthError } from "../error.ts";
+import type { ClientPayloads, ServerPayloads } from "../types.gen.ts";
+import type { Operation } from "./outbox.ts";
+
+type Frames<Payloads> = {
+  [Type in keyof Payloads]: {
+    type: Type;
+    payload: Payloads[Type];
+    id?: string;
+    re?: string;
+    conversation_id?: string;
+    client_msg_id?: string;
+  };
+}[keyof Payloads];
+
+export type ServerFrame = Frames<ServerPayloads>;
+export type ClientFrame = Frames<Omit<ClientPayloads, "ping">> | { type: "ping" };
+
+const FRAME_BYTES_MAX = 65_536;
+const FRAME_DEPTH_MAX = 32;
+
+/** Gives nothing for a malformed frame. */
+export function parse(text: string): ServerFrame | undefined {
+  try {
+    const frame = JSON.parse(text);
+    return frame.type && frame.payload ? frame : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+export function frameOf(id: string, { conversation, type, payload }: Operation): ClientFrame {
+  return { id, type, conversation_id: conversation, client_msg_id: id, payload } as ClientFrame;
+}
+
+/**
+ * A copy of the operation as plain JSON. Throws where the edge could not say which frame it refuses:
+ * such an entry would be sent again for ever.
+ */
+export function checked(id: string, { conversation, type, payload }: Operation): Operation {
+  const text = JSON.stringify({ conversation, type, payload }, wellFormed);
+  const operation: Operation = JSON.parse(text);
+  if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
+    const message = "it needs a conversation, and an id of 1 to 64 characters of A-Za-z0-9_-";
+    throw new HearthError({ code: "bad_request", message });
+  }
+  const bytes = new TextEncoder().encode(JSON.stringify(frameOf(id, operation))).length;
+  if (bytes > FRAME_BYTES_MAX || isDeeper(operation, FRAME_DEPTH_MAX)) {
+    throw new HearthError({ code: "too_large", message: "the frame is too long or too deep" });
+  }
+  return operation;
+}
+
+/** A text that was cut inside an emoji has a lone surrogate, which UTF-8 cannot carry. */
+function wellFormed(_key: string, value: unknown): unknown {
+  return typeof value === "string" ? value.replace(/\p{Surrogate}/gu, "\uFFFD") : value;
+}
+
+function isDeeper(value: unknown, levels: number): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  return levels === 0 || Object.values(value).some((inner) => isDeeper(inner, levels - 1));
+}

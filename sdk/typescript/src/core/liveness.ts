@@ -1,0 +1,65 @@
+/**
+ * When to ping an edge, and when to leave it. Pure: `now` is passed in.
+ *
+ * Only an unanswered ping loses an edge. Silence alone proves nothing: timers sleep in hidden tabs.
+ */
+
+const PROBE_TIMEOUT_MS = 5_000;
+
+export interface Timing {
+  heartbeatMs: number;
+  silenceMaxMs: number;
+  stallMaxMs: number;
+}
+
+export class Liveness {
+  readonly #timing: Timing;
+  #pingAt: number;
+  #lostAt = Infinity;
+  #stalledAt = Infinity;
+  /** When the silence of an edge that owes an answer calls for a ping. */
+  #doubtAt = Infinity;
+
+  constructor(timing: Timing, now: number) {
+    this.#timing = timing;
+    this.#pingAt = now + timing.heartbeatMs;
+  }
+
+  heard(): void {
+    this.#lostAt = this.#doubtAt = Infinity;
+  }
+
+  acknowledged(): void {
+    this.#stalledAt = Infinity;
+  }
+
+  /** What the client waits for at present. */
+  waits({ ack, sync }: { ack: boolean; sync: boolean }, now: number): void {
+    const { silenceMaxMs, stallMaxMs } = this.#timing;
+    this.#doubtAt = ack || sync ? Math.min(this.#doubtAt, now + silenceMaxMs / 2) : Infinity;
+    this.#stalledAt = ack ? Math.min(this.#stalledAt, now + stallMaxMs) : Infinity;
+  }
+
+  /** The device woke up or changed its network: the edge must answer soon. */
+  probe(now: number): void {
+    this.#pingAt = now;
+    this.#lostAt = Math.min(this.#lostAt, now + PROBE_TIMEOUT_MS);
+  }
+
+  /** What is due. A ping counts as sent. */
+  due(now: number): "lost" | "stalled" | "ping" | undefined {
+    if (now >= this.#lostAt) return "lost";
+    if (now >= this.#stalledAt) return "stalled";
+    if (now < Math.min(this.#pingAt, this.#doubtAt)) return undefined;
+    const { heartbeatMs, silenceMaxMs } = this.#timing;
+    const timeoutMs = now >= this.#doubtAt ? silenceMaxMs / 2 : heartbeatMs;
+    this.#lostAt = Math.min(this.#lostAt, now + timeoutMs);
+    this.#pingAt = now + heartbeatMs;
+    this.#doubtAt = Infinity;
+    return "ping";
+  }
+
+  wakesAt(): number {
+    return Math.min(this.#pingAt, this.#doubtAt, this.#lostAt, this.#stalledAt);
+  }
+}

@@ -1,0 +1,98 @@
+/** Hands events to listeners and to readers, and holds the client's state. */
+
+import { HearthError } from "./error.ts";
+import type { ClientEvent, State } from "./events.ts";
+import { deferred } from "./waiting.ts";
+
+/** Room in a full queue for events that cannot be asked for again. Beyond it the reader fails. */
+const RESERVE = 8_192;
+
+export class Emitter {
+  state: State = { phase: "connecting", behind: false, storeFailed: false };
+  readonly #listeners = new Set<(event: ClientEvent) => void>();
+  /** The queues of the readers that do not keep up. */
+  readonly #full = new Set<ClientEvent[]>();
+  readonly #capacity: number;
+  readonly #onRoom: () => void;
+
+  constructor(capacity: number, onRoom: () => void) {
+    this.#capacity = capacity;
+    this.#onRoom = onRoom;
+  }
+
+  get hasRoom(): boolean {
+    return this.#full.size === 0;
+  }
+
+  get isClosed(): boolean {
+    return this.state.phase === "closed";
+  }
+
+  listen(listener: (event: ClientEvent) => void): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  emit(event: ClientEvent): void {
+    for (const listener of [...this.#listeners]) {
+      try {
+        listener(event);
+      } catch (error) {
+        // The runtime reports it as uncaught. The other listeners still get the event.
+        queueMicrotask(() => {
+          throw error;
+        });
+      }
+    }
+  }
+
+  update(change: Partial<State>): void {
+    const keys = Object.keys(change) as (keyof State)[];
+    if (this.isClosed || keys.every((key) => change[key] === this.state[key])) return;
+    this.state = { ...this.state, ...change };
+    this.emit({ type: "state", state: this.state });
+    if (this.isClosed) this.#listeners.clear();
+  }
+
+  /** Queues events from this call on, not from the first read. */
+  read(signal?: AbortSignal): AsyncIterableIterator<ClientEvent> {
+    const queue: ClientEvent[] = [];
+    let readable = deferred();
+    let ended: "stopped" | "overflowed" | undefined;
+    const end = (how: typeof ended) => {
+      ended ??= how;
+      queue.length = 0;
+      unlisten();
+      signal?.removeEventListener("abort", stop);
+      this.#measure(queue);
+      readable.resolve();
+      return { done: true, value: undefined } as const;
+    };
+    const stop = () => end("stopped");
+    const unlisten = this.listen((event) => {
+      if (queue.push(event) > this.#capacity + RESERVE) end("overflowed");
+      this.#measure(queue);
+      readable.resolve();
+      readable = deferred();
+    });
+    signal?.addEventListener("abort", stop);
+    if (signal?.aborted) stop();
+    const next = async () => {
+      while (queue.length === 0 && !ended && !this.isClosed) await readable.promise;
+      if (ended === "overflowed") {
+        throw new HearthError({ code: "overloaded", message: "the reader of events is too slow" });
+      }
+      const value = queue.shift();
+      this.#measure(queue);
+      return value ? { value } : stop();
+    };
+    const reader = { next, return: async () => stop(), [Symbol.asyncIterator]: () => reader };
+    return reader;
+  }
+
+  /** A full queue has room again when it is half empty. */
+  #measure(queue: ClientEvent[]): void {
+    if (queue.length >= this.#capacity) this.#full.add(queue);
+    else if (queue.length <= this.#capacity / 2 && this.#full.delete(queue)) this.#onRoom();
+  }
+}

@@ -1,0 +1,111 @@
+/**
+ * Every JSON route of an edge, typed from docs/openapi.yaml. It needs no socket.
+ *
+ * A request goes from edge to edge until one answers or `httpTimeoutMs` is over. Repeating is safe,
+ * with one exception: a lost answer may leave a second, unused group or invite link behind.
+ */
+
+import { Rotation } from "./core/rotation.ts";
+import {
+  asHearthError,
+  type HearthError,
+  isDoubtful,
+  isRetryable,
+  isTokenRefused,
+} from "./error.ts";
+import type { Call, Method } from "./http/routes.ts";
+import { request } from "./http/transport.ts";
+import { EDGES_MAX } from "./nearest.ts";
+import { type HttpOptions, type Settings, withDefaults } from "./options.ts";
+import { sleep, within } from "./waiting.ts";
+
+/** Longer than an edge waits for a home that is being taken over. */
+const ATTEMPT_MS = 20_000;
+const WITHOUT_TOKEN = ["/v1/config", "/v1/dev/token"];
+
+interface Input {
+  path?: Record<string, string | number>;
+  query?: Record<string, unknown>;
+  body?: unknown;
+  signal?: AbortSignal;
+}
+
+/** Each call throws a `HearthError`, or the reason of its aborted signal. */
+export class Http {
+  readonly get: Call<"get"> = this.#call("get");
+  readonly post: Call<"post"> = this.#call("post");
+  readonly put: Call<"put"> = this.#call("put");
+  readonly patch: Call<"patch"> = this.#call("patch");
+  readonly delete: Call<"delete"> = this.#call("delete");
+  readonly #settings: Settings<HttpOptions>;
+  #edges: string[];
+
+  constructor(options: HttpOptions) {
+    this.#settings = withDefaults(options);
+    this.#edges = this.#settings.edges;
+  }
+
+  /** Asks these edges first. The edge of the user's session can answer from its own region. */
+  prefer(...edges: string[]): void {
+    this.#edges = [...new Set([...edges, ...this.#edges])].slice(0, EDGES_MAX);
+  }
+
+  #call<M extends Method>(method: M): Call<M> {
+    const call = (route: string, input = {}) => this.#retry(method.toUpperCase(), route, input);
+    return call as unknown as Call<M>;
+  }
+
+  async #retry(method: string, route: string, input: Input): Promise<unknown> {
+    const { now, random, httpTimeoutMs } = this.#settings;
+    const pollMs = Number(input.query?.wait_ms ?? 0);
+    const deadline = now() + httpTimeoutMs + pollMs;
+    const rotation = new Rotation(this.#settings);
+    const target = targetOf(route, input);
+    let last: HearthError | undefined;
+    for (;;) {
+      let pauseMs = rotation.failed(random());
+      for (const edge of rotation.round(this.#edges)) {
+        try {
+          const timeoutMs = Math.min(ATTEMPT_MS + pollMs, deadline - now());
+          return await within(timeoutMs, input.signal, async (signal) => {
+            const token = await this.#token(route, last);
+            const attempt = { url: edge + target, method, token, body: input.body, signal };
+            return request(this.#settings.fetch, attempt);
+          });
+        } catch (thrown) {
+          if (input.signal?.aborted) throw input.signal.reason;
+          const error = asHearthError(thrown);
+          if (isFinal(error, last) || now() >= deadline) throw error;
+          last = error;
+          pauseMs = Math.max(pauseMs, error.retryAfterMs ?? 0);
+          // The limit is the user's. Going to another region would only dodge it.
+          if (error.code === "rate_limited") break;
+          if (error.code === "unreachable") this.prefer(...this.#edges.filter((it) => it !== edge));
+          rotation.avoid(edge, error.alternatives);
+        }
+      }
+      if (now() + pauseMs >= deadline) throw last;
+      await sleep(pauseMs, input.signal);
+    }
+  }
+
+  async #token(route: string, last: HearthError | undefined): Promise<string | undefined> {
+    if (WITHOUT_TOKEN.includes(route)) return undefined;
+    return this.#settings.token?.({ reason: isTokenRefused(last) ? "refused" : "request" });
+  }
+}
+
+/** A refused token gets one more try, with a fresh one. */
+function isFinal(error: HearthError, before: HearthError | undefined): boolean {
+  if (isTokenRefused(error)) return isTokenRefused(before);
+  return !isRetryable(error) && !isDoubtful(error) && error.alternatives.length === 0;
+}
+
+function targetOf(route: string, { path = {}, query = {} }: Input): string {
+  const encode = (value: unknown) => encodeURIComponent(String(value));
+  const filled = route.replace(/\{(\w+)\}/g, (_, name) => encode(path[name]));
+  const pairs = Object.entries(query)
+    .filter(([, value]) => value !== undefined && value !== null)
+    .map(([name, value]) => `${name}=${encode(value)}`);
+  return pairs.length > 0 ? `${filled}?${pairs.join("&")}` : filled;
+}

@@ -1,0 +1,33 @@
+/** The types of requests and answers, looked up in the generated `paths`. No code. */
+
+import type { paths } from "../types.gen.ts";
+
+export type Method = "get" | "post" | "put" | "patch" | "delete";
+
+/** These answer with a stream, not with JSON. */
+type Streams = "/v1/stream" | "/v1/events";
+
+type RoutesOf<M extends Method> = {
+  [Route in keyof paths]: paths[Route][M] extends { responses: unknown } ? Route : never;
+}[Exclude<keyof paths, Streams>];
+
+type Json<Part> = Part extends { content: { "application/json": infer Value } } ? Value : undefined;
+
+type Body<Op> = Op extends { requestBody: infer Needed }
+  ? { body: Json<Needed> }
+  : { body?: Op extends { requestBody?: infer Optional } ? Json<Optional> : never };
+
+type Input<Op> = Op extends { parameters: infer Parameters }
+  ? Omit<Parameters, "header" | "cookie"> & Body<Op> & { signal?: AbortSignal }
+  : never;
+
+/** The input may be left out when all its fields may. */
+type Arguments<Op> = object extends Input<Op> ? [input?: Input<Op>] : [input: Input<Op>];
+
+type Answer<Op> = Op extends { responses: infer All } ? Json<All[keyof All]> : never;
+
+/** A request with this method, to any route that has it. */
+export type Call<M extends Method> = <Route extends RoutesOf<M>>(
+  route: Route,
+  ...input: Arguments<paths[Route][M]>
+) => Promise<Answer<paths[Route][M]>>;

@@ -1,0 +1,32 @@
+/** One HTTP request to one edge, tried once. */
+
+import { HearthError } from "../error.ts";
+import type { Problem } from "../types.gen.ts";
+
+export interface Attempt {
+  url: string;
+  method?: string;
+  token?: string;
+  body?: unknown;
+  signal: AbortSignal;
+}
+
+/** Gives the JSON of the answer. Throws a `HearthError` for a refusal. */
+export async function request<Answer>(send: typeof fetch, attempt: Attempt): Promise<Answer> {
+  const { url, method = "GET", token, body, signal } = attempt;
+  const headers: Record<string, string> = {};
+  if (token) headers.authorization = `Bearer ${token}`;
+  if (body) headers["content-type"] = "application/json";
+  const response = await send(url, { method, headers, body: JSON.stringify(body), signal });
+  if (response.status === 204) return undefined as Answer;
+  if (response.ok) return response.json();
+  // A proxy in between answers without a problem document.
+  const problem: Problem | undefined = await response.json().catch(() => undefined);
+  const headerMs = Number(response.headers.get("retry-after")) * 1_000 || undefined;
+  throw new HearthError({
+    code: problem?.code ?? "unreachable",
+    message: problem?.detail ?? `status ${response.status}`,
+    retryAfterMs: problem?.retry_after_ms ?? headerMs,
+    alternatives: problem?.alternatives,
+  });
+}

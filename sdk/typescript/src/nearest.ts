@@ -1,0 +1,87 @@
+/** The edges of the mesh in the order of their round trips. Any edge names the others. */
+
+import { request } from "./http/transport.ts";
+import type { Settings } from "./options.ts";
+import type { ConfigResponse } from "./types.gen.ts";
+import { within } from "./waiting.ts";
+
+export const EDGES_MAX = 32;
+/** An edge that does not answer within this comes last. */
+const ANSWER_TIMEOUT_MS = 2_000;
+/** The shortest counts. The first one also opens the connection. */
+const TRIPS = 3;
+/** An edge is left for one whose round trip is at most half as long, and shorter by this. */
+const CLEARLY_MS = 5;
+
+export class Nearest {
+  /** The preferred one first. */
+  edges: string[];
+  readonly #settings: Settings;
+  readonly #excluded = new Set<string>();
+  #regions = new Map<string, string>();
+  #tripsMs = new Map<string, number>();
+
+  constructor(settings: Settings) {
+    this.#settings = settings;
+    this.edges = settings.edges;
+  }
+
+  get isMeasured(): boolean {
+    return this.#tripsMs.size > 0;
+  }
+
+  regionOf(edge: string): string | undefined {
+    return this.#regions.get(edge);
+  }
+
+  /** This edge may not serve the user's zone, so no session is left for it. */
+  exclude(edge: string): void {
+    this.#excluded.add(edge);
+  }
+
+  /** The first edge, when that is clearly nearer than the given one. */
+  nearerThan(edge: string): string | undefined {
+    const first = this.edges.find((url) => !this.#excluded.has(url)) ?? edge;
+    const [near, here] = [this.#tripsMs.get(first) ?? Infinity, this.#tripsMs.get(edge) ?? 0];
+    return near * 2 <= here && near + CLEARLY_MS <= here ? first : undefined;
+  }
+
+  /** When no edge answers, the last result stays: the device may be offline. */
+  async measure(signal: AbortSignal): Promise<void> {
+    const { discovery, edges: seeds } = this.#settings;
+    if (discovery === "off") return;
+    const asked = new Set<string>();
+    const regions = new Map<string, string>();
+    const tripsMs = new Map<string, number>();
+    const visit = async (edge: string): Promise<unknown> => {
+      if (asked.has(edge) || asked.size >= EDGES_MAX) return;
+      asked.add(edge);
+      const { named, tripMs } = await this.#ask(edge, signal);
+      for (const { url, region } of named) regions.set(url, region);
+      tripsMs.set(edge, tripMs);
+      return Promise.allSettled(named.map(({ url }) => visit(url)));
+    };
+    await Promise.allSettled(this.edges.map(visit));
+    if (tripsMs.size === 0) return;
+    const answered = [...tripsMs].sort(([, a], [, b]) => a - b).map(([edge]) => edge);
+    const pinned = discovery === "fallback" ? seeds : [];
+    this.edges = [...new Set([...pinned, ...answered, ...seeds, ...regions.keys()])];
+    this.#regions = regions;
+    this.#tripsMs = tripsMs;
+  }
+
+  async #ask(edge: string, outer: AbortSignal) {
+    const { now, fetch } = this.#settings;
+    let named: ConfigResponse["edges"] = [];
+    let tripMs = Infinity;
+    for (let trip = 0; trip < TRIPS; trip++) {
+      const startedAt = now();
+      const config = await within(ANSWER_TIMEOUT_MS, outer, (signal) =>
+        request<ConfigResponse>(fetch, { url: `${edge}/v1/config`, signal }),
+      );
+      named = config.edges.slice(0, EDGES_MAX);
+      tripMs = Math.min(tripMs, now() - startedAt);
+    }
+    return { named, tripMs };
+  }
+}

@@ -1,0 +1,146 @@
+/** Drives the outbox: writes its entries to the store, and tells the program their outcome. */
+
+import { checked } from "./core/frames.ts";
+import { type Operation, Outbox, type OutboxEntry } from "./core/outbox.ts";
+import type { Emitter } from "./emitter.ts";
+import { type Failure, HearthError } from "./error.ts";
+import type { Settings } from "./options.ts";
+import { MemoryStore } from "./store/memory.ts";
+import type { Store } from "./store.ts";
+import type { AckPayload } from "./types.gen.ts";
+import { type Deferred, deferred, within } from "./waiting.ts";
+
+/** A store that takes longer counts as failed. */
+const STORE_TIMEOUT_MS = 15_000;
+
+export interface SendOptions {
+  /** The `client_msg_id`. The same operation under the same id happens once. */
+  id?: string;
+}
+
+/** Neither promise rejects because a connection broke, and neither has to be awaited. */
+export interface Sent {
+  id: string;
+  /** The entry is in the store; or only in memory, when `state.storeFailed` says so. */
+  queued: Promise<void>;
+  /** The change is durable in the mesh, at the class that the ack names. */
+  acked: Promise<AckPayload>;
+  /** See `Client.discard`. */
+  cancel(): Promise<boolean>;
+}
+
+/** A `client_msg_id` of 128 random bits. */
+export function newMessageId(): string {
+  const bytes = crypto.getRandomValues(new Uint8Array(16));
+  return Array.from(bytes, (byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+export class Sends {
+  readonly outbox: Outbox = new Outbox();
+  readonly #store: Store;
+  readonly #capacity: number;
+  readonly #emitter: Emitter;
+  readonly #acks = new Map<string, Deferred<AckPayload>>();
+  readonly #writes = new Set<Promise<unknown>>();
+  /** New entries wait for this, so that they stand behind those of the last run. */
+  readonly #restored: Promise<void>;
+  #position = 0;
+
+  constructor(settings: Settings, emitter: Emitter) {
+    this.#store = settings.store ?? new MemoryStore();
+    this.#capacity = settings.outboxMessages;
+    this.#emitter = emitter;
+    this.#restored = this.#restore();
+  }
+
+  enqueue(operation: Operation, id: string = newMessageId()): Sent {
+    const queued = deferred();
+    const acked = deferred<AckPayload>();
+    this.#admit(id, operation, acked).then(queued.resolve, (error) => {
+      queued.reject(error);
+      acked.reject(error);
+    });
+    return { id, queued: queued.promise, acked: acked.promise, cancel: () => this.discard(id) };
+  }
+
+  async discard(id: string): Promise<boolean> {
+    await this.#restored;
+    const entry = this.#emitter.isClosed ? undefined : this.outbox.discard(id);
+    await this.changed(entry);
+    return entry !== undefined;
+  }
+
+  /** Publishes a change of the outbox. Only outcomes are written: a new run starts at `queued`. */
+  async changed(entry: OutboxEntry | undefined): Promise<void> {
+    if (!entry) return;
+    const isPending = entry.status === "queued" || entry.status === "sending";
+    const written = isPending ? undefined : this.#settle(entry);
+    this.#emitter.emit({ type: "outbox", entry });
+    await written;
+  }
+
+  /** Rejects what waits for an ack. Resolves when the store has everything. */
+  async close(error: Failure): Promise<void> {
+    await this.#restored;
+    for (const ack of this.#acks.values())
+      ack.reject(new HearthError({ ...error, code: "closed" }));
+    this.#acks.clear();
+    await Promise.all(this.#writes);
+  }
+
+  async #restore(): Promise<void> {
+    const entries = (await this.#withStore((store) => store.load())) ?? [];
+    for (const entry of entries.sort((a, b) => a.position - b.position)) {
+      this.#position = entry.position;
+      this.#emitter.emit({ type: "outbox", entry: this.outbox.push(entry) });
+    }
+  }
+
+  async #admit(id: string, given: Operation, acked: Deferred<AckPayload>): Promise<void> {
+    if (this.#emitter.isClosed) throw new HearthError({ code: "closed", message: "client closed" });
+    const operation = checked(id, given);
+    await this.#restored;
+    const known = this.outbox.find(id);
+    const isPending = known !== undefined && known.status !== "failed";
+    if (isPending && JSON.stringify(checked(id, known)) !== JSON.stringify(operation)) {
+      throw new HearthError({ code: "client_msg_id_reused", message: "another entry has this id" });
+    }
+    if (!known && this.outbox.entries.length >= this.#capacity) {
+      throw new HearthError({ code: "outbox_full", message: "the outbox is full" });
+    }
+    const first = this.#acks.get(id);
+    if (first) first.promise.then(acked.resolve, acked.reject);
+    else this.#acks.set(id, acked);
+    await (isPending ? Promise.all(this.#writes) : this.#push(id, operation));
+  }
+
+  #push(id: string, operation: Operation): Promise<void> {
+    const queuedAtMs = Date.now();
+    // The clock keeps positions rising even after a run that could not read the store.
+    this.#position = Math.max(this.#position + 1, queuedAtMs);
+    const position = this.#position;
+    const entry = this.outbox.push({ ...operation, id, position, queuedAtMs, status: "queued" });
+    const written = this.#withStore((store) => store.put(entry));
+    this.#emitter.emit({ type: "outbox", entry });
+    return written;
+  }
+
+  #settle(entry: OutboxEntry): Promise<void> {
+    const { id, ack } = entry;
+    const error = entry.status === "failed" ? entry.error : undefined;
+    const waiter = this.#acks.get(id);
+    this.#acks.delete(id);
+    if (ack) waiter?.resolve(ack);
+    else waiter?.reject(new HearthError(error ?? { code: "cancelled", message: "discarded" }));
+    return this.#withStore((store) => (error ? store.put(entry) : store.delete(id)));
+  }
+
+  /** A failure is reported, not thrown. Later calls try the store again. */
+  #withStore<Value>(call: (store: Store) => Promise<Value>): Promise<Value | undefined> {
+    const result = within(STORE_TIMEOUT_MS, undefined, () => call(this.#store))
+      .catch(() => void this.#emitter.update({ storeFailed: true }))
+      .finally(() => this.#writes.delete(result));
+    this.#writes.add(result);
+    return result;
+  }
+}

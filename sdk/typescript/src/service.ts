@@ -1,0 +1,150 @@
+/** The loop that owns the connection: finds an edge, lets the session run, finds the next. */
+
+import { Rotation } from "./core/rotation.ts";
+import { asHearthError, type Failure, isDoubtful, isRetryable, isTokenRefused } from "./error.ts";
+import type { Http } from "./http.ts";
+import { Nearest } from "./nearest.ts";
+import { type Connection, dial } from "./session/dial.ts";
+import type { Parts } from "./session/receive.ts";
+import { Session } from "./session.ts";
+import { sleep, within } from "./waiting.ts";
+
+/** So many final refusals in a row end the client. One may come from an edge that is starting. */
+const REFUSALS_MAX = 3;
+/** A shorter session counts as a failed attempt. */
+const SETTLED_MIN_MS = 1_000;
+/** No edge makes the client wait longer. */
+const PAUSE_MAX_MS = 60_000;
+/** The stall timeout doubles this often while edge after edge acknowledges nothing. */
+const STALL_DOUBLINGS_MAX = 3;
+const MEASURE_INTERVAL_MS = 10 * 60_000;
+/** After these a page's socket may be dead without a sign. All of them reach the window. */
+const WAKE_EVENTS = ["visibilitychange", "pageshow", "online", "offline"];
+
+export class Service {
+  session: Session | undefined;
+  readonly #parts: Parts;
+  readonly #http: Http;
+  readonly #nearest: Nearest;
+  readonly #rotation: Rotation;
+  readonly #stop = new AbortController();
+  #ticket: string | undefined;
+  #isTokenRefused = false;
+  #refusals = 0;
+  #stalls = 0;
+
+  constructor(parts: Parts, http: Http) {
+    this.#parts = parts;
+    this.#http = http;
+    this.#nearest = new Nearest(parts.settings);
+    this.#rotation = new Rotation(parts.settings);
+    const { signal } = this.#stop;
+    for (const type of WAKE_EVENTS) {
+      globalThis.addEventListener?.(type, () => this.session?.probe(), { signal });
+    }
+    void this.#run(signal);
+    void this.#seekNearer(signal);
+  }
+
+  close(error: Failure): Promise<void> {
+    this.#stop.abort();
+    this.session?.end("closed", error.message);
+    this.#parts.emitter.update({ phase: "closed", behind: false, moving: undefined, error });
+    return this.#parts.sends.close(error);
+  }
+
+  async #run(signal: AbortSignal): Promise<void> {
+    const { discovery = "nearest" } = this.#parts.settings;
+    // Without a measurement this still yields, so no token is asked for inside a constructor.
+    await (discovery === "nearest" && this.#measure());
+    while (!signal.aborted) await sleep(Math.min(await this.#round(), PAUSE_MAX_MS), signal);
+  }
+
+  /** Tries each edge, and serves the first session to its end. Returns the pause that follows. */
+  async #round(): Promise<number> {
+    const { settings, emitter } = this.#parts;
+    let error: Failure | undefined;
+    let slotMs = 0;
+    for (const edge of this.#rotation.round(this.#nearest.edges)) {
+      try {
+        const session = await this.#dial(edge);
+        return this.#ended(session, await session.ended);
+      } catch (thrown) {
+        const refusal = asHearthError(thrown);
+        error = { code: refusal.code, message: `${edge}: ${refusal.message}` };
+        slotMs = Math.max(slotMs, refusal.retryAfterMs ?? 0);
+        if (error.code !== "unreachable") this.#rotation.avoid(edge, refusal.alternatives);
+        if (error.code === "wrong_zone") this.#nearest.exclude(edge);
+        this.#isTokenRefused ||= isTokenRefused(error);
+        const isFinal = !isRetryable(error) && !isDoubtful(error) && !refusal.alternatives.length;
+        if (isFinal && ++this.#refusals >= REFUSALS_MAX) void this.close(error);
+      }
+    }
+    emitter.update({ phase: "offline", moving: undefined, error });
+    return Math.max(this.#rotation.failed(settings.random()), slotMs);
+  }
+
+  #dial(edge: string): Promise<Session> {
+    const { settings } = this.#parts;
+    return within(settings.dialTimeoutMs, this.#stop.signal, async (signal) => {
+      const token = await settings.token({ reason: this.#isTokenRefused ? "refused" : "connect" });
+      this.#isTokenRefused = false;
+      return dial(settings, { edge, token, signal }, (connection) => this.#begin(connection));
+    });
+  }
+
+  #begin(connection: Connection): Session {
+    const { settings, emitter, syncs } = this.#parts;
+    const { resume, ...hello } = connection.hello;
+    this.session = new Session(this.#parts, connection, {
+      ticket: this.#ticket,
+      stallMaxMs: settings.stallMaxMs * 2 ** Math.min(this.#stalls, STALL_DOUBLINGS_MAX),
+      regionOf: (edge) => this.#nearest.regionOf(edge),
+    });
+    this.#ticket = resume;
+    this.#refusals = 0;
+    this.#http.prefer(connection.edge);
+    if (!this.#nearest.isMeasured) void this.#measure();
+    emitter.update({
+      phase: "online",
+      region: hello.region,
+      edge: connection.edge,
+      behind: syncs.isBehind,
+      moving: undefined,
+      error: undefined,
+    });
+    emitter.emit({ type: "connected", payload: hello });
+    return this.session;
+  }
+
+  /** Returns the pause before the next round. */
+  #ended({ edge, move, beganAt, acknowledged }: Session, error: Failure): number {
+    const { now, random, backoffMinMs } = this.#parts.settings;
+    const isSettled = now() - beganAt >= SETTLED_MIN_MS;
+    const isStalled = error.code === "home_unavailable";
+    this.session = undefined;
+    this.#isTokenRefused = isTokenRefused(error);
+    this.#stalls = (acknowledged ? 0 : this.#stalls) + Number(isStalled);
+    if (error.code === "session_ended") void this.close(error);
+    else this.#parts.emitter.update({ phase: "connecting", behind: false, error });
+    if (isSettled) this.#rotation.settled();
+    if (move || isStalled || !isSettled) this.#rotation.avoid(edge, move?.alternatives);
+    if (move) return move.at - now();
+    return isSettled ? backoffMinMs * random() : this.#rotation.failed(random());
+  }
+
+  async #measure(): Promise<void> {
+    await this.#nearest.measure(this.#stop.signal);
+    this.#http.prefer(...this.#nearest.edges);
+    if (this.session) this.#http.prefer(this.session.edge);
+  }
+
+  async #seekNearer(signal: AbortSignal): Promise<void> {
+    while (!signal.aborted) {
+      await sleep(MEASURE_INTERVAL_MS, signal);
+      await this.#measure();
+      const nearer = this.session && this.#nearest.nearerThan(this.session.edge);
+      if (nearer) this.session?.moveTo([nearer], 0);
+    }
+  }
+}

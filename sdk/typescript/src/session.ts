@@ -1,0 +1,172 @@
+/** One session: owns its socket and its timer, and writes what the pure parts say is due. */
+
+import { type ClientFrame, frameOf, parse } from "./core/frames.ts";
+import { Liveness } from "./core/liveness.ts";
+import type { Failure } from "./error.ts";
+import { type Connection, hangUp } from "./session/dial.ts";
+import { type Parts, receive } from "./session/receive.ts";
+import { renewals } from "./session/renewal.ts";
+import { deferred } from "./waiting.ts";
+
+const HEARTBEAT_MIN_MS = 1_000;
+/** The edge passes on no more. */
+const TYPING_INTERVAL_MS = 2_000;
+const CLOSE_CODES: Record<number, Failure["code"]> = {
+  4001: "token_expired",
+  4003: "session_ended",
+};
+
+/** Where the client goes next, and when. */
+export interface Move {
+  alternatives: string[];
+  at: number;
+}
+
+export interface Start {
+  /** Of the session that this one replaces. */
+  ticket: string | undefined;
+  stallMaxMs: number;
+  regionOf(edge: string): string | undefined;
+}
+
+export class Session {
+  readonly edge: string;
+  readonly beganAt: number;
+  move: Move | undefined;
+  /** Whether anything was acknowledged through it. */
+  acknowledged = false;
+  readonly #parts: Parts;
+  readonly #start: Start;
+  readonly #socket: WebSocket;
+  readonly #liveness: Liveness;
+  readonly #stop = new AbortController();
+  readonly #ended = deferred<Failure>();
+  #timer: ReturnType<typeof setTimeout> | undefined;
+  #isWriteQueued = false;
+  #heardAt: number;
+  #typing: { conversation: string; until: number } | undefined;
+
+  constructor(parts: Parts, connection: Connection, start: Start) {
+    const { now, silenceMaxMs } = parts.settings;
+    const heartbeatMs = Math.max(connection.hello.heartbeat_ms, HEARTBEAT_MIN_MS);
+    this.edge = connection.edge;
+    this.beganAt = this.#heardAt = now();
+    this.#parts = parts;
+    this.#start = start;
+    this.#liveness = new Liveness(
+      { heartbeatMs, silenceMaxMs, stallMaxMs: start.stallMaxMs },
+      now(),
+    );
+    this.#socket = connection.socket;
+    this.#socket.onmessage = ({ data }) => this.#read(data);
+    this.#socket.onclose = ({ code, reason }) =>
+      this.end(CLOSE_CODES[code] ?? "unreachable", `connection closed: ${code} ${reason}`.trim());
+    if (start.ticket) this.#send(parts.syncs.resume(start.ticket));
+    this.wake();
+    void this.#renew(connection);
+  }
+
+  get ended(): Promise<Failure> {
+    return this.#ended.promise;
+  }
+
+  /** Something may be due. Many calls in one turn cause one write. */
+  wake(): void {
+    if (this.#isWriteQueued) return;
+    this.#isWriteQueued = true;
+    queueMicrotask(() => {
+      this.#isWriteQueued = false;
+      if (!this.#stop.signal.aborted) this.#write();
+    });
+  }
+
+  probe(): void {
+    this.#liveness.probe(this.#parts.settings.now());
+    this.wake();
+  }
+
+  typing(conversation: string, active: boolean): void {
+    const now = this.#parts.settings.now();
+    if (active && this.#typing?.conversation === conversation && now < this.#typing.until) return;
+    if (!active && !this.#typing) return;
+    this.#typing = active ? { conversation, until: now + TYPING_INTERVAL_MS } : undefined;
+    const state = active ? "start" : "stop";
+    this.#send({ type: "typing.send", conversation_id: conversation, payload: { state } });
+  }
+
+  /** The session serves on for `afterMs`, and then ends. */
+  moveTo(alternatives: string[], afterMs: number): void {
+    if (this.move) return;
+    const [edge] = alternatives;
+    this.move = { alternatives, at: this.#parts.settings.now() + afterMs };
+    this.#parts.emitter.update({ moving: { edge, region: edge && this.#start.regionOf(edge) } });
+    this.wake();
+  }
+
+  end(code: Failure["code"], message: string): void {
+    if (this.#stop.signal.aborted) return;
+    const { sends, syncs, receipts, presence } = this.#parts;
+    // The last receipts do not wait for their interval.
+    if (code === "closed") this.#send(...receipts.due(Number.MAX_VALUE));
+    this.#stop.abort();
+    clearTimeout(this.#timer);
+    hangUp(this.#socket);
+    syncs.disconnected();
+    receipts.disconnected(this.#heardAt);
+    presence.disconnected();
+    for (const entry of sends.outbox.disconnected()) void sends.changed(entry);
+    this.#ended.resolve({ code, message });
+  }
+
+  #read(text: string): void {
+    const frame = parse(text);
+    this.#heardAt = this.#parts.settings.now();
+    this.#liveness.heard();
+    if (frame?.type === "message.ack") {
+      this.acknowledged = true;
+      this.#liveness.acknowledged();
+    } else if (frame?.type === "goaway") {
+      this.moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
+    }
+    if (frame) receive(this.#parts, frame, this.#heardAt);
+    this.wake();
+  }
+
+  #write(): void {
+    const { settings, emitter, sends, syncs, receipts, presence } = this.#parts;
+    const now = settings.now();
+    this.#send(...syncs.due(now), ...presence.due(), ...receipts.due(now));
+    for (const entry of sends.outbox.due(now)) {
+      this.#send(frameOf(entry.id, entry));
+      void sends.changed(entry);
+    }
+    emitter.update({ behind: syncs.isBehind });
+    const ack = sends.outbox.entries.some((entry) => entry.status !== "failed");
+    this.#liveness.waits({ ack, sync: syncs.isOwed }, now);
+    this.#checkTime(now);
+    if (this.#stop.signal.aborted) return;
+    const times = [this.#liveness, syncs, receipts, sends.outbox].map((part) => part.wakesAt());
+    const wakesAt = Math.min(this.move?.at ?? Infinity, ...times);
+    clearTimeout(this.#timer);
+    this.#timer = setTimeout(() => this.wake(), Math.max(Math.ceil(wakesAt - now), 0));
+  }
+
+  #checkTime(now: number): void {
+    const due = this.#liveness.due(now);
+    if (this.move && this.move.at <= now) this.end("draining", "moving to another edge");
+    else if (due === "lost") this.end("unreachable", "the edge does not answer");
+    else if (due === "stalled") this.end("home_unavailable", "the edge acknowledges nothing");
+    else if (due === "ping") this.#send({ type: "ping" });
+  }
+
+  async #renew(connection: Connection): Promise<void> {
+    for await (const token of renewals(this.#parts.settings, connection, this.#stop.signal)) {
+      this.#send({ type: "token.renew", payload: { token } });
+    }
+  }
+
+  #send(...frames: ClientFrame[]): void {
+    if (this.#socket.readyState !== this.#socket.OPEN) return;
+    for (const frame of frames) this.#socket.send(JSON.stringify(frame));
+  }
+}

@@ -1,0 +1,77 @@
+/** What a frame of the edge changes in the parts that outlive a session. */
+
+import type { ServerFrame } from "../core/frames.ts";
+import type { Presence } from "../core/presence.ts";
+import type { Receipts } from "../core/receipts.ts";
+import type { Syncs } from "../core/sync.ts";
+import type { Emitter } from "../emitter.ts";
+import type { Settings } from "../options.ts";
+import type { Sends } from "../sends.ts";
+
+/** Everything that outlives a session. */
+export interface Parts {
+  settings: Settings;
+  emitter: Emitter;
+  sends: Sends;
+  syncs: Syncs;
+  receipts: Receipts;
+  presence: Presence;
+}
+
+export function receive(parts: Parts, frame: ServerFrame, now: number): unknown {
+  const { emitter, sends, syncs } = parts;
+  const { type, payload } = frame;
+  const { re = "", conversation_id: conversation = "" } = frame;
+  switch (type) {
+    case "message.ack":
+      return sends.changed(sends.outbox.acked(re, payload));
+    case "message.new":
+      return syncs.take({ type: "message", conversation, payload });
+    case "message.edited":
+      return syncs.take({ type: "edited", conversation, payload });
+    case "message.deleted":
+      return syncs.take({ type: "deleted", conversation, payload });
+    case "reaction":
+      return syncs.take({ type, conversation, payload });
+    case "conversation.updated":
+      return syncs.take({ type: "updated", conversation, payload });
+    case "conversation.joined":
+      return syncs.joined(payload);
+    case "conversation.left":
+      return syncs.left(conversation, payload);
+    case "behind":
+      return syncs.behind(conversation, payload.to_seq);
+    case "sync.reset":
+      return syncs.reset(conversation, { seq: payload.head_seq, ver: payload.ver });
+    case "sync.done":
+      return syncs.done(re, payload, now);
+    case "typing":
+      return emitter.hasRoom && emitter.emit({ type, conversation, payload });
+    case "receipt":
+      return emitter.emit({ type, conversation, payload });
+    case "presence":
+      return emitter.emit({ type, payload });
+    case "conversation.settings":
+      return emitter.emit({ type: "settings", conversation, payload });
+    case "user.updated":
+      return emitter.emit({ type: "me", payload });
+    case "user.blocked":
+      return emitter.emit({ type: "blocked", payload });
+    case "error":
+      return refused(parts, frame as Refusal, now);
+    default:
+      // These concern only the session. A frame of a later version is skipped.
+      return type satisfies "hello" | "goaway" | "pong" | "token.renewed";
+  }
+}
+
+type Refusal = Extract<ServerFrame, { type: "error" }>;
+
+function refused({ emitter, sends, syncs }: Parts, frame: Refusal, now: number): void {
+  const { re, conversation_id: conversation } = frame;
+  const { code, message, retry_after_ms } = frame.payload;
+  const error = { code, message, retryAfterMs: retry_after_ms ?? undefined };
+  if (!re) emitter.emit({ type: "error", conversation, error });
+  else if (syncs.owns(re)) syncs.refused(re, conversation, error, now);
+  else void sends.changed(sends.outbox.refused(re, error, now));
+}

@@ -1,0 +1,44 @@
+/** Fresh tokens for `token.renew`, so that a session outlives the token that it began with. */
+
+import type { Settings } from "../options.ts";
+import { sleep } from "../waiting.ts";
+import type { Connection } from "./dial.ts";
+
+const PAUSE_MIN_MS = 1_000;
+/** An edge ends a session after a day, whatever its token says. */
+const PAUSE_MAX_MS = 12 * 60 * 60 * 1_000;
+
+/** Yields tokens that last longer. Each is asked for when half of the remaining time is over. */
+export async function* renewals(
+  settings: Settings,
+  { hello, token }: Connection,
+  signal: AbortSignal,
+): AsyncGenerator<string> {
+  // The edge's clock counts: the device's may be wrong.
+  const offsetMs = hello.server_time_ms - settings.now();
+  let expiresAtMs = expiryOf(token);
+  for (;;) {
+    const leftMs = expiresAtMs - (settings.now() + offsetMs);
+    if (leftMs <= 0) return;
+    await sleep(Math.min(Math.max(leftMs / 2, PAUSE_MIN_MS), PAUSE_MAX_MS), signal);
+    if (signal.aborted) return;
+    try {
+      const fresh = await settings.token({ reason: "renew" });
+      if (expiryOf(fresh) <= expiresAtMs) continue;
+      expiresAtMs = expiryOf(fresh);
+      yield fresh;
+    } catch {
+      // The provider may be down. The next turn asks again, sooner.
+    }
+  }
+}
+
+/** The `exp` of a JWT in milliseconds, or 0. Only the edge verifies it. */
+function expiryOf(token: string): number {
+  try {
+    const [, claims = ""] = token.split(".");
+    return JSON.parse(atob(claims.replaceAll("-", "+").replaceAll("_", "/"))).exp * 1_000 || 0;
+  } catch {
+    return 0;
+  }
+}
