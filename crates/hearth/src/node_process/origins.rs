@@ -25,7 +25,7 @@ impl FromStr for Origin {
         let uri = text.parse::<Uri>().ok();
         let is_bare = uri.is_some_and(|uri| uri.path() == "/" && uri.query().is_none());
         origin_of(text)
-            .filter(|_| is_bare && !text.ends_with('/'))
+            .filter(|_| is_bare && !text.ends_with('/') && !text.contains('#'))
             .map(Self::Page)
             .ok_or("not of the form https://host or https://host:port, nor \"*\"")
     }
@@ -55,7 +55,7 @@ pub(super) fn allows(more: &[Origin], addresses: &Addresses, origin: &str) -> bo
 /// The origin of the pages at a URL.
 fn origin_of(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
-    let (scheme, host) = (uri.scheme_str()?, uri.host()?.to_ascii_lowercase());
+    let (scheme, host) = (uri.scheme_str()?, uri.host().filter(|host| !host.is_empty())?.to_ascii_lowercase());
     let default = match scheme {
         "https" => 443,
         "http" => 80,
@@ -83,6 +83,8 @@ mod tests {
             ("https://chat.example.org/app", None),
             ("chat.example.org", None),
             ("ftp://chat.example.org", None),
+            ("https://:", None),
+            ("https://chat.example.org#top", None),
             ("", None),
         ] {
             let read = text.parse::<Origin>().ok();
