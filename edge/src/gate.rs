@@ -9,6 +9,7 @@ pub(crate) mod connections;
 pub mod fuzzing;
 mod handshake;
 mod http2;
+pub(crate) mod issuers;
 pub(crate) mod listener;
 pub(crate) mod pace;
 mod paced_io;
@@ -72,7 +73,7 @@ pub(crate) enum Endpoint {
 ///
 /// # Errors
 /// What to answer.
-pub(crate) fn admit(
+pub(crate) async fn admit(
     shared: &Shared,
     endpoint: Endpoint,
     headers: &HeaderMap,
@@ -83,14 +84,19 @@ pub(crate) fn admit(
     let stranger = told.map(|told| shared.addresses.arrive(told)).transpose();
     let stranger = stranger.map_err(|TooMany| too_many_strangers())?;
     let token = token(headers, endpoint).unwrap_or_default();
-    let claims = match endpoint {
-        Endpoint::Stream => shared.verifier().verify_any(token, unix_ms()),
-        Endpoint::Api => shared.verifier().verify_identity(token, unix_ms()),
+    let check = match endpoint {
+        Endpoint::Stream => auth::Verifier::verify_any,
+        Endpoint::Api => auth::Verifier::verify_identity,
     };
-    let claims = claims.map_err(|error| {
+    let claims = shared.issuers.verify(token, check).await.map_err(|error| {
         metrics::counter!("hearth_edge_refused_total", "code" => error.code().as_str())
             .increment(1);
-        Refused::new(error.code(), error.to_string())
+        let refused = Refused::new(error.code(), error.to_string());
+        if error == auth::AuthError::KeysUnavailable {
+            refused.retry_after_ms(2_000)
+        } else {
+            refused
+        }
     })?;
     if let Some(stranger) = stranger {
         stranger.prove();
@@ -148,10 +154,11 @@ fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 
 /// `GET /v1/stream`.
 pub(crate) async fn stream(State(shared): State<Arc<Shared>>, mut request: Request) -> Response {
-    let claims = match admit_stream(&shared, &request) {
-        Ok(claims) => claims,
-        Err(refused) => return refused.into_response(),
-    };
+    let claims =
+        match admit_stream(&shared, request.uri(), request.headers(), request.extensions()).await {
+            Ok(claims) => claims,
+            Err(refused) => return refused.into_response(),
+        };
     let mut response = match handshake::accept(&request) {
         Ok(response) => response,
         Err(refused) => return *refused,
@@ -209,10 +216,15 @@ fn too_many_strangers() -> Refused {
     rates::refused(STRANGERS_RETRY, "stranger", what).into()
 }
 
-fn admit_stream(shared: &Shared, request: &Request) -> Result<auth::Claims, Refused> {
-    let claims = admit(shared, Endpoint::Stream, request.headers(), request.extensions())?;
-    Parameters::<Nothing>::of(request.uri())?;
-    match request.headers().get(ORIGIN) {
+async fn admit_stream(
+    shared: &Shared,
+    uri: &http::Uri,
+    headers: &HeaderMap,
+    extensions: &Extensions,
+) -> Result<auth::Claims, Refused> {
+    let claims = admit(shared, Endpoint::Stream, headers, extensions).await?;
+    Parameters::<Nothing>::of(uri)?;
+    match headers.get(ORIGIN) {
         Some(origin) if !browsers::allows(&shared.origins, origin) => {
             let detail = "pages of this origin may not use this edge";
             Err(Refused::new(ErrorCode::Forbidden, detail))

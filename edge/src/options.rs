@@ -8,6 +8,7 @@ use regional::Regional;
 use topology::World;
 use wire::{NodeId, RegionId};
 
+use crate::gate::issuers::Fetch;
 use crate::gate::pace::Pace;
 use crate::gate::proxies::Proxies;
 use crate::gate::tls::Tls;
@@ -43,6 +44,10 @@ pub struct EdgeOptions {
     pub public_url: String,
     /// Whom it believes.
     pub verifier: Arc<auth::Verifier>,
+    /// How it reaches identity providers; none: it knows only the keys that it was given.
+    pub fetch: Option<Fetch>,
+    /// The chat page that it serves at `/`.
+    pub web: assets::Bundle,
     /// The web pages that may use it.
     pub origins: Origins,
     /// The development key of a local mesh: with it, whoever is on this machine gets a token for

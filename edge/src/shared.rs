@@ -1,7 +1,7 @@
 //! What all parts of one edge share.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Instant;
 
 use runtime::Tasks;
@@ -14,6 +14,7 @@ use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, TenantId};
 
 use crate::backfill::flights::Flights;
 use crate::gate::addresses::Addresses;
+use crate::gate::issuers::Issuers;
 use crate::gate::proxies::Proxies;
 use crate::gate::spent::SpentTokens;
 use crate::gate::storm::Starts;
@@ -42,7 +43,9 @@ pub(crate) struct Shared {
     pub(crate) proxies: Proxies,
     /// What comes from each address.
     pub(crate) addresses: Arc<Addresses>,
-    verifier: RwLock<Arc<auth::Verifier>>,
+    pub(crate) issuers: Issuers,
+    /// The chat page.
+    pub(crate) web: assets::Bundle,
     pub(crate) edges: EdgeUrls,
     /// The web pages that may use this edge.
     pub(crate) origins: Origins,
@@ -101,6 +104,8 @@ impl Shared {
             proxies,
             public_url,
             verifier,
+            fetch,
+            web,
             origins,
             dev_login,
             regional,
@@ -121,7 +126,8 @@ impl Shared {
             handshakes: tls.map(Handshakes::new),
             proxies,
             addresses: Addresses::new(&limits),
-            verifier: RwLock::new(verifier),
+            issuers: Issuers::start(verifier, fetch, tasks.clone()),
+            web,
             edges,
             origins,
             dev_login,
@@ -143,14 +149,20 @@ impl Shared {
 
     /// Whom this edge believes now.
     pub(crate) fn verifier(&self) -> Arc<auth::Verifier> {
-        self.verifier.read().unwrap_or_else(PoisonError::into_inner).clone()
+        self.issuers.verifier()
     }
 
-    pub(crate) fn believe(&self, verifier: Arc<auth::Verifier>) {
-        *self.verifier.write().unwrap_or_else(PoisonError::into_inner) = verifier.clone();
-        for session in self.sessions.all() {
-            if !verifier.trusts(session.signed_by()) {
-                session.outbox.close(TOKEN_WITHDRAWN);
+    /// Whenever keys change, closes the sessions whose key or issuer is gone.
+    pub(crate) async fn end_withdrawn_sessions(self: Arc<Self>) {
+        let mut changes = self.issuers.changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            for session in self.sessions.all() {
+                // In this order: a session may have just shown a key that is newer than this round.
+                let signed_by = session.signed_by();
+                if !self.verifier().trusts(signed_by) {
+                    session.outbox.close(TOKEN_WITHDRAWN);
+                }
             }
         }
     }

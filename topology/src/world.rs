@@ -5,6 +5,7 @@ mod claim;
 mod geography;
 mod limits;
 mod naming;
+mod provider;
 mod tenancy;
 
 use std::time::Duration;
@@ -16,6 +17,7 @@ use crate::file;
 use crate::mistakes::Mistakes;
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
+pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
 pub(crate) use tenancy::Reread;
 pub use tenancy::{Tenancy, TenantMoved};
 
@@ -131,7 +133,7 @@ pub struct Tenant {
     /// Where its groups are born; none: in the region of their creator.
     pub home: Option<RegionId>,
     /// The issuer of its users' tokens; none: only the development key of a local mesh.
-    pub identity: Option<IdentityProvider>,
+    pub providers: Vec<IdentityProvider>,
     /// Only users who have shown a token once can be added to a conversation.
     pub known_members_only: bool,
     /// Whether its users may look for each other by name.
@@ -140,35 +142,6 @@ pub struct Tenant {
     pub limits: TenantLimits,
     /// How long authors may edit a message, seconds; none: for ever.
     pub edit_window_s: Option<u32>,
-}
-
-/// Who signs tokens.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct IdentityProvider {
-    /// The `iss` of its tokens.
-    pub issuer: String,
-    /// Its public keys.
-    pub jwks: Jwks,
-    /// How a page signs users in there; none: pages are not told of this provider.
-    pub client: Option<PublicClient>,
-}
-
-/// An OAuth client without a secret (RFC 6749, section 2.1). Anybody may know all of it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct PublicClient {
-    pub client_id: String,
-    pub scopes: Vec<String>,
-    /// Without it many providers make no token for Hearth's audience (RFC 8707).
-    pub resource: Option<String>,
-}
-
-/// A set of public keys (RFC 7517).
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Jwks {
-    /// In a file, relative to the world file.
-    File(std::path::PathBuf),
-    /// Its JSON, in the world file itself.
-    Inline(String),
 }
 
 /// What the file says of the link between two regions, both directions alike.

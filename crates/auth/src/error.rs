@@ -19,12 +19,18 @@ pub enum AuthError {
     /// The `typ` is not one of this kind of token.
     #[error("token of another type")]
     Type,
-    /// The issuer is not one of the tenant's.
-    #[error("issuer not known for this tenant")]
+    /// The issuer is unknown, or the claims select no single one of its tenants.
+    #[error("issuer not known, or the claims fit no single tenant of it")]
     Issuer,
     /// The `kid` names no key of the issuer, or there is none and the issuer has several keys.
     #[error("key not known")]
     Key,
+    /// The keys of the issuer have not been fetched. The token may be good.
+    #[error("the keys of the identity provider cannot be fetched; try again")]
+    KeysUnavailable,
+    /// Well signed, but an ID token or the like.
+    #[error("not an access token; an ID token grants nothing")]
+    NoAccessToken,
     /// The `alg` is not that of the key.
     #[error("algorithm is not the key's")]
     Algorithm,
@@ -65,11 +71,13 @@ impl AuthError {
             | Self::Type
             | Self::Issuer
             | Self::Key
+            | Self::NoAccessToken
             | Self::Algorithm
             | Self::Signature
             | Self::Claim(_)
             | Self::NotYet => ErrorCode::Unauthenticated,
             Self::Expired => ErrorCode::TokenExpired,
+            Self::KeysUnavailable => ErrorCode::Overloaded,
             Self::Random => ErrorCode::Internal,
             Self::Tenant | Self::StreamOnly | Self::Device => ErrorCode::Forbidden,
         }
@@ -100,7 +108,10 @@ pub enum KeyError {
     /// A key set that cannot be used.
     #[error("key set: {0}")]
     Jwks(String),
-    /// Two providers under one issuer for one tenant, or an issuer that stands for the mesh itself.
-    #[error("issuer {0:?}: reserved, or given twice for one tenant")]
+    /// A provider whose keys cannot be found safely.
+    #[error("discovery: {0}")]
+    Discovery(String),
+    /// An issuer that stands for the mesh itself, or twice with the same required claims.
+    #[error("issuer {0:?}: reserved, or given twice for the same tokens")]
     Issuer(String),
 }

@@ -10,6 +10,9 @@ use sha2::{Digest, Sha256};
 use crate::error::KeyError;
 use crate::keys::PublicKey;
 
+/// Signing keys of one set.
+const KEYS_MAX: usize = 32;
+
 /// A set of keys that sign the tokens of one issuer.
 #[derive(Clone, Debug)]
 pub struct Jwks(Vec<Key>);
@@ -29,7 +32,7 @@ pub(crate) type Fingerprint = [u8; 32];
 
 #[derive(Deserialize)]
 struct RawSet {
-    keys: Vec<Raw>,
+    keys: Vec<serde_json::Value>,
 }
 
 #[derive(Deserialize)]
@@ -55,26 +58,52 @@ impl Jwks {
     /// When it is not a key set, holds a private key, a malformed or weak key, two keys of one
     /// `kid`, or no key that we can use.
     pub fn parse(json: &str) -> Result<Self, KeyError> {
-        let raw: RawSet = serde_json::from_str(json)
-            .map_err(|error| KeyError::Jwks(format!("not JWKS: {error}")))?;
-        let mut keys: Vec<Key> = Vec::new();
-        for (n, raw) in raw.keys.into_iter().enumerate() {
-            let wrong = |why: &str| KeyError::Jwks(format!("key {}: {why}", n + 1));
-            if raw.d.is_some() {
-                return Err(wrong("is a private key; publish only the public half"));
-            }
-            let Some((algorithm, key, fingerprint)) = usable(&raw).map_err(wrong)? else {
-                continue;
-            };
-            if keys.iter().any(|earlier| earlier.kid == raw.kid) {
-                return Err(wrong("has the kid of an earlier one"));
-            }
-            keys.push(Key { kid: raw.kid, algorithm, key, fingerprint });
+        let (keys, mut skipped) = Self::parse_published(json)?;
+        if !skipped.is_empty() {
+            return Err(skipped.swap_remove(0));
         }
         if keys.is_empty() {
             return Err(KeyError::Jwks("holds no EdDSA, ES256 or RS256 signing key".into()));
         }
-        Ok(Self(keys))
+        Ok(keys)
+    }
+
+    /// Reads a set that no operator can mend: it skips each bad key, and says why.
+    ///
+    /// # Errors
+    /// When it is not a key set.
+    pub fn parse_published(json: &str) -> Result<(Self, Vec<KeyError>), KeyError> {
+        let raw: RawSet = serde_json::from_str(json)
+            .map_err(|error| KeyError::Jwks(format!("not JWKS: {error}")))?;
+        let (mut keys, mut skipped) = (Self(Vec::new()), Vec::new());
+        for (n, raw) in raw.keys.into_iter().enumerate() {
+            if let Err(why) = keys.add(raw) {
+                skipped.push(KeyError::Jwks(format!("key {}: {why}", n + 1)));
+            }
+        }
+        Ok((keys, skipped))
+    }
+
+    fn add(&mut self, raw: serde_json::Value) -> Result<(), &'static str> {
+        let raw: Raw = serde_json::from_value(raw).map_err(|_| "not JWKS")?;
+        if raw.d.is_some() {
+            return Err("is a private key; publish only the public half");
+        }
+        let Some((algorithm, key, fingerprint)) = usable(&raw)? else { return Ok(()) };
+        if self.0.iter().any(|earlier| earlier.kid == raw.kid) {
+            return Err("has the kid of an earlier one");
+        }
+        if self.0.len() == KEYS_MAX {
+            return Err("is one too many");
+        }
+        self.0.push(Key { kid: raw.kid, algorithm, key, fingerprint });
+        Ok(())
+    }
+
+    /// Whether no key is of use.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// One Ed25519 key of the mesh itself.

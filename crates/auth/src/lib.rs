@@ -10,22 +10,26 @@
 //! | [`keys`] | the mesh's own signing keys: the development issuer and the stream tokens |
 //! | [`private`] | how secret files are written to disk |
 //! | [`jwks`] | the public keys of identity providers |
+//! | [`discovery`] | where providers publish them, and when they are fetched |
+//! | [`mapping`] | which tenant and user the claims of a provider mean |
 //! | [`verifier`] | whether a token is valid, and for whom |
 //! | [`resume`] | the tickets by which a session goes on at another edge |
 //! | [`error`] | why it is refused, and with which stable code |
 //!
 //! **The rules** (after RFC 8725). A key has one algorithm, fixed when it is loaded; a token that
 //! names another is refused before its signature is checked. The key is found by the issuer *and
-//! the tenant* that the token claims, then by `kid`, so the provider of one tenant cannot sign for
+//! the tenant* that its claims select, then by `kid`, so the provider of one tenant cannot sign for
 //! another. Identity and stream tokens differ in key, `iss`, `aud` and `typ`, so neither passes for
 //! the other. The time is passed in. Tokens, and parts of them, are never logged or quoted in
 //! errors.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod discovery;
 pub mod error;
 pub mod jwks;
 pub mod keys;
+pub mod mapping;
 pub mod private;
 pub mod resume;
 pub mod verifier;
@@ -33,6 +37,7 @@ pub mod verifier;
 pub use error::{AuthError, KeyError};
 pub use jwks::Jwks;
 pub use keys::{DevIssuer, Keys, PublicKey, StreamKey};
+pub use mapping::ClaimMapping;
 pub use resume::ResumeTicket;
 pub use verifier::{
     Claims, SignedBy, StreamToken, TenantIssuer, TokenKind, Verifier, VerifierOptions,

@@ -4,18 +4,24 @@
 #[cfg(fuzzing)]
 mod fuzzing;
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
+use std::sync::LazyLock;
 
 use data_encoding::HEXLOWER;
-use jsonwebtoken::{Algorithm, Header, Validation};
+use jsonwebtoken::dangerous::insecure_decode;
+use jsonwebtoken::{Algorithm, Header, TokenData, Validation};
+use serde::de::IgnoredAny;
 use serde::{Deserialize, Serialize};
+use serde_json::Value;
 use sha2::{Digest, Sha256};
 use wire::{DeviceId, TenantId, UserId};
 
+use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::{AUDIENCE, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
+use crate::mapping::ClaimMapping;
+use crate::{DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
 /// `typ` and `aud` of stream tokens.
 const STREAM_TYPE: &str = "hearth-stream+jwt";
@@ -24,6 +30,11 @@ const STREAM_AUDIENCE: &str = "hearth-stream";
 const IDENTITY_TYPES: [&str; 4] = ["jwt", "at+jwt", "application/jwt", "application/at+jwt"];
 /// The end of the year 9999, seconds. Later times are refused.
 const TIME_MAX_S: f64 = 253_402_300_799.0;
+const MALFORMED_CLAIM: AuthError = AuthError::Claim("(one of exp, iat, nbf, device, jti)");
+
+static DEV_MAPPING: LazyLock<ClaimMapping> = LazyLock::new(ClaimMapping::default);
+static STREAM_MAPPING: LazyLock<ClaimMapping> =
+    LazyLock::new(|| ClaimMapping::of_audience(STREAM_AUDIENCE));
 
 /// The issuers whose tokens are valid.
 #[derive(Clone, Debug)]
@@ -45,8 +56,10 @@ pub struct TenantIssuer {
     pub tenant: TenantId,
     /// The `iss` of its tokens.
     pub issuer: String,
-    /// The keys that sign them.
-    pub jwks: Jwks,
+    /// The keys that sign them; none: they are fetched.
+    pub jwks: Option<Jwks>,
+    /// What their claims mean.
+    pub mapping: ClaimMapping,
 }
 
 /// The claims of a valid token.
@@ -112,27 +125,29 @@ impl std::fmt::Debug for StreamToken {
 }
 
 /// Checks tokens. It holds keys and no clock.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Verifier {
     tenants: HashSet<TenantId>,
-    issuers: HashMap<(String, TenantId), Jwks>,
+    /// By `iss`.
+    issuers: HashMap<String, Vec<TenantIssuer>>,
+    /// The keys that discovery has brought, by `iss`.
+    fetched: HashMap<String, Jwks>,
     dev: Option<Jwks>,
     stream: StreamKey,
     stream_keys: Jwks,
     trusted: HashSet<SignedBy>,
 }
 
-#[derive(Deserialize)]
-struct Peek {
-    iss: String,
+/// Who must have signed a token, and how its claims are read.
+struct Signer<'a> {
+    keys: &'a Jwks,
     tenant: TenantId,
+    mapping: &'a ClaimMapping,
 }
 
+/// The claims that mean the same for every issuer.
 #[derive(Deserialize)]
 struct Payload {
-    aud: Audience,
-    sub: String,
-    tenant: TenantId,
     exp: f64,
     iat: f64,
     nbf: Option<f64>,
@@ -142,50 +157,70 @@ struct Payload {
     jti: Option<String>,
 }
 
-#[derive(Deserialize)]
-#[serde(untagged)]
-enum Audience {
-    One(String),
-    Many(Vec<String>),
-}
-
-impl Audience {
-    fn includes(&self, wanted: &str) -> bool {
-        match self {
-            Self::One(one) => one == wanted,
-            Self::Many(many) => many.iter().any(|one| one == wanted),
-        }
-    }
-}
-
 impl Verifier {
+    /// It refuses the tokens of a provider without keys until [`Verifier::set_fetched`].
     ///
     /// # Errors
-    /// When a provider stands twice for one tenant, or uses an issuer of the mesh itself.
+    /// When a provider stands twice, uses an issuer of the mesh itself, or cannot be discovered
+    /// safely.
     pub fn new(options: VerifierOptions) -> Result<Self, KeyError> {
-        let mut issuers = HashMap::new();
-        for TenantIssuer { tenant, issuer, jwks } in options.issuers {
-            let reserved = [DEV_ISSUER, MESH_ISSUER].contains(&issuer.as_str());
-            if reserved || issuers.insert((issuer.clone(), tenant), jwks).is_some() {
-                return Err(KeyError::Issuer(issuer));
+        let mut issuers: HashMap<String, Vec<TenantIssuer>> = HashMap::new();
+        for provider in options.issuers {
+            let same = issuers.entry(provider.issuer.clone()).or_default();
+            let is_twice = same.iter().any(|it| it.mapping.require == provider.mapping.require);
+            if is_twice || [DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str()) {
+                return Err(KeyError::Issuer(provider.issuer));
             }
+            if provider.jwks.is_none() {
+                Metadata::url(&provider.issuer)?;
+            }
+            same.push(provider);
         }
-        let dev = options.dev.map(Jwks::single);
-        let dev_keys = dev.iter().flat_map(Jwks::fingerprints);
-        let mut trusted: HashSet<_> =
-            dev_keys.map(|key| SignedBy::new(DEV_ISSUER, None, key)).collect();
-        for ((issuer, tenant), jwks) in &issuers {
-            let keys = jwks.fingerprints();
-            trusted.extend(keys.map(|key| SignedBy::new(issuer, Some(tenant), key)));
-        }
-        Ok(Self {
+        let mut verifier = Self {
             tenants: options.tenants.into_iter().collect(),
             issuers,
-            trusted,
-            dev,
+            fetched: HashMap::new(),
+            trusted: HashSet::new(),
+            dev: options.dev.map(Jwks::single),
             stream_keys: Jwks::single(options.stream.public_key()),
             stream: options.stream,
-        })
+        };
+        verifier.trusted = verifier.signers();
+        Ok(verifier)
+    }
+
+    /// The issuers whose keys must be fetched.
+    #[must_use]
+    pub fn discovered(&self) -> BTreeSet<String> {
+        let providers = self.issuers.values().flatten();
+        providers.filter(|it| it.jwks.is_none()).map(|it| it.issuer.clone()).collect()
+    }
+
+    /// Replaces the fetched keys of an issuer. None: it has none any more.
+    pub fn set_fetched(&mut self, issuer: &str, keys: Option<Jwks>) {
+        self.fetched.remove(issuer);
+        self.fetched.extend(keys.map(|keys| (issuer.to_owned(), keys)));
+        self.trusted = self.signers();
+    }
+
+    /// Takes over the keys that the verifier before a reload had fetched.
+    pub fn inherit_fetched(&mut self, earlier: &Self) {
+        let keys = |issuer: String| earlier.fetched.get(&issuer).map(|it| (issuer, it.clone()));
+        self.fetched = self.discovered().into_iter().filter_map(keys).collect();
+        self.trusted = self.signers();
+    }
+
+    fn keys_of<'a>(&'a self, provider: &'a TenantIssuer) -> Option<&'a Jwks> {
+        provider.jwks.as_ref().or_else(|| self.fetched.get(&provider.issuer))
+    }
+
+    fn signers(&self) -> HashSet<SignedBy> {
+        let dev = self.dev.iter().flat_map(Jwks::fingerprints);
+        let providers = self.issuers.values().flatten().flat_map(|it| {
+            let keys = self.keys_of(it).into_iter().flat_map(Jwks::fingerprints);
+            keys.map(|key| SignedBy::new(&it.issuer, Some(&it.tenant), key))
+        });
+        dev.map(|key| SignedBy::new(DEV_ISSUER, None, key)).chain(providers).collect()
     }
 
     /// Signs what edges tell each other through clients.
@@ -225,26 +260,50 @@ impl Verifier {
         if token.len() > TOKEN_BYTES {
             return Err(AuthError::TooLong);
         }
-        // Not proven yet: the issuer only selects the key that must prove it.
-        let peek = jsonwebtoken::dangerous::insecure_decode::<Peek>(token)
-            .map_err(|_| AuthError::Malformed)?;
-        let kind = kind(&peek.header)?;
-        let (iss, tenant) = (peek.claims.iss, peek.claims.tenant);
-        let keys = match kind {
-            TokenKind::Stream => (iss == MESH_ISSUER).then_some(&self.stream_keys),
-            TokenKind::Identity if iss == DEV_ISSUER => self.dev.as_ref(),
-            TokenKind::Identity => self.issuers.get(&(iss.clone(), tenant.clone())),
-        };
-        let keys = keys.ok_or(AuthError::Issuer)?;
-        let key = keys.find(peek.header.kid.as_deref()).ok_or(AuthError::Key)?;
-        if peek.header.alg != key.algorithm {
+        // Not proven yet: the claims only select the key that must prove them.
+        let TokenData { header, claims } =
+            insecure_decode::<Value>(token).map_err(|_| AuthError::Malformed)?;
+        let kind = kind(&header)?;
+        let iss = claims["iss"].as_str().ok_or(AuthError::Malformed)?;
+        let signer = self.signer(kind, iss, &claims)?;
+        let key = signer.keys.find(header.kid.as_deref()).ok_or(AuthError::Key)?;
+        if header.alg != key.algorithm {
             return Err(AuthError::Algorithm);
         }
-        let payload =
-            jsonwebtoken::decode::<Payload>(token, &key.key, &signature_only(key.algorithm));
-        let issued_to = (iss != DEV_ISSUER).then_some(&tenant);
-        let signed_by = SignedBy::new(&iss, issued_to, &key.fingerprint);
-        self.claims(kind, signed_by, payload.map_err(refusal)?.claims, now_ms)
+        jsonwebtoken::decode::<IgnoredAny>(token, &key.key, &signature_only(key.algorithm))
+            .map_err(refusal)?;
+        // RFC 9068.
+        let says_access = header.typ.is_some_and(|it| it.to_ascii_lowercase().ends_with("at+jwt"));
+        if !says_access && !signer.mapping.is_access_token(&claims) {
+            return Err(AuthError::NoAccessToken);
+        }
+        let issued_to = (iss != DEV_ISSUER).then_some(&signer.tenant);
+        let signed_by = SignedBy::new(iss, issued_to, &key.fingerprint);
+        self.claims(kind, (signer, signed_by), &claims, now_ms)
+    }
+
+    fn signer(&self, kind: TokenKind, iss: &str, claims: &Value) -> Result<Signer<'_>, AuthError> {
+        let (keys, mapping) = match (kind, iss) {
+            (TokenKind::Stream, MESH_ISSUER) => (&self.stream_keys, &*STREAM_MAPPING),
+            (TokenKind::Stream, _) => return Err(AuthError::Issuer),
+            (TokenKind::Identity, DEV_ISSUER) => {
+                (self.dev.as_ref().ok_or(AuthError::Issuer)?, &*DEV_MAPPING)
+            }
+            (TokenKind::Identity, _) => return self.provider(iss, claims),
+        };
+        let tenant = TenantId::deserialize(&claims["tenant"]).map_err(|_| AuthError::Malformed)?;
+        Ok(Signer { keys, tenant, mapping })
+    }
+
+    fn provider(&self, iss: &str, claims: &Value) -> Result<Signer<'_>, AuthError> {
+        let providers = self.issuers.get(iss).into_iter().flatten();
+        let mut selected = providers.filter(|provider| provider.mapping.selects(claims));
+        // A claim that is a list may fit two tenants.
+        let (Some(provider), None) = (selected.next(), selected.next()) else {
+            return Err(AuthError::Issuer);
+        };
+        let keys = self.keys_of(provider).ok_or(AuthError::KeysUnavailable)?;
+        Ok(Signer { keys, tenant: provider.tenant.clone(), mapping: &provider.mapping })
     }
 
     /// Issues a stream token for the user of an identity token, on this device, for `ttl_s`
@@ -313,18 +372,12 @@ impl Verifier {
     fn claims(
         &self,
         kind: TokenKind,
-        signed_by: SignedBy,
-        payload: Payload,
+        (Signer { tenant, mapping, .. }, signed_by): (Signer<'_>, SignedBy),
+        claims: &Value,
         now_ms: u64,
     ) -> Result<Claims, AuthError> {
-        let audience = match kind {
-            TokenKind::Identity => AUDIENCE,
-            TokenKind::Stream => STREAM_AUDIENCE,
-        };
-        if !payload.aud.includes(audience) {
-            return Err(AuthError::Claim("aud"));
-        }
-        let user = UserId::new(&payload.sub).map_err(|_| AuthError::Claim("sub"))?;
+        let user = mapping.user(claims)?;
+        let payload = Payload::deserialize(claims).map_err(|_| MALFORMED_CLAIM)?;
         let device = payload
             .device
             .map(DeviceId::new)
@@ -341,7 +394,7 @@ impl Verifier {
         if exp_ms <= now_ms {
             return Err(AuthError::Expired);
         }
-        if !self.tenants.contains(&payload.tenant) {
+        if !self.tenants.contains(&tenant) {
             return Err(AuthError::Tenant);
         }
         let (session_exp_ms, signed_by, number) = match kind {
@@ -357,9 +410,14 @@ impl Verifier {
         if !self.trusts(signed_by) {
             return Err(AuthError::Key);
         }
-        let tenant = payload.tenant;
         Ok(Claims { tenant, user, device, exp_ms, session_exp_ms, signed_by, number, kind })
     }
+}
+
+/// The issuer that a token names. Nothing proves it.
+#[must_use]
+pub fn claimed_issuer(token: &str) -> Option<String> {
+    Some(insecure_decode::<Value>(token).ok()?.claims["iss"].as_str()?.to_owned())
 }
 
 /// The header. Refuses headers that ask for something we do not support.
@@ -393,7 +451,7 @@ fn refusal(error: jsonwebtoken::errors::Error) -> AuthError {
     match error.kind() {
         ErrorKind::InvalidAlgorithm => AuthError::Algorithm,
         // The signature is valid, so the issuer left something out.
-        ErrorKind::Json(_) => AuthError::Claim("(one of aud, sub, tenant, exp, iat)"),
+        ErrorKind::Json(_) => MALFORMED_CLAIM,
         ErrorKind::Base64(_) | ErrorKind::InvalidToken | ErrorKind::Utf8(_) => AuthError::Malformed,
         _ => AuthError::Signature,
     }

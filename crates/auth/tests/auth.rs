@@ -6,5 +6,7 @@
 mod common;
 #[path = "auth/identity.rs"]
 mod identity;
+#[path = "auth/providers.rs"]
+mod providers;
 #[path = "auth/stream.rs"]
 mod stream;

@@ -26,7 +26,8 @@ use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
 use crate::{Ack, Endpoints, Options, Tokens, Trust};
-pub(crate) use transport::{Answer, Transport, connect};
+pub use transport::connect;
+pub(crate) use transport::{Answer, Transport};
 
 /// One attempt at one edge. Longer than an edge waits for a home that is being taken over.
 const ATTEMPT: Duration = Duration::from_secs(20);

@@ -100,11 +100,9 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
             return Handled::Sync;
         }
         RequestBody::RenewToken { token } => {
-            let echo = Echo { re: id, ..Echo::default() };
-            session.outbox.answer(match renew_token(shared, session, &token) {
-                Ok(renewed) => frame::answer("token.renewed", echo, renewed),
-                Err(refusal) => frame::error(echo, refusal),
-            });
+            session.begin_requests(1);
+            let renewing = answer_renewal(shared.clone(), session.clone(), id, token);
+            shared.tasks.spawn_until_stop("renewal", renewing);
         }
         RequestBody::Ping => {
             let echo = Echo { re: id, ..Echo::default() };
@@ -186,14 +184,29 @@ fn typing(
     }
 }
 
+/// In a task of its own: the token's key may have to be fetched.
+async fn answer_renewal(
+    shared: Arc<Shared>,
+    session: Arc<Session>,
+    re: Option<String>,
+    token: String,
+) {
+    let echo = Echo { re, ..Echo::default() };
+    session.outbox.answer(match renew_token(&shared, &session, &token).await {
+        Ok(renewed) => frame::answer("token.renewed", echo, renewed),
+        Err(refusal) => frame::error(echo, refusal),
+    });
+    session.end_requests(1);
+}
+
 /// The session goes on for as long as another token of its user allows.
-fn renew_token(
+async fn renew_token(
     shared: &Shared,
     session: &Session,
     token: &str,
 ) -> Result<TokenRenewedPayload, Refusal> {
     let refused = |why: String| Refusal::new(ErrorCode::Unauthenticated, why);
-    let claims = shared.verifier().verify_identity(token, unix_ms());
+    let claims = shared.issuers.verify(token, auth::Verifier::verify_identity).await;
     let claims = claims.map_err(|error| refused(error.to_string()))?;
     let actor = &session.actor;
     let is_same_device = claims.device.is_none() || claims.device == actor.device;

@@ -151,6 +151,8 @@ async fn start(
         }),
     };
     let options = EdgeOptions {
+        fetch: None,
+        web: Default::default(),
         public_url,
         tls,
         proxies,

@@ -200,6 +200,8 @@ async fn assemble(
             let edges = Arc::new(move || lookup.edges_open());
             let site = Site { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
             let options = EdgeOptions {
+                fetch: None,
+                web: Default::default(),
                 tls: None,
                 proxies: edge::Proxies::default(),
                 public_url,

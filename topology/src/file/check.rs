@@ -1,6 +1,7 @@
 //! The rules that hold inside and between sections. A section that breaks one is reported and still
 //! used as far as it goes, so that its mistakes do not echo in the sections that name it.
 
+mod issuer;
 mod tenant;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -40,8 +41,11 @@ pub(super) fn world(file: read::File, found: &mut Found) -> World {
     let regions: Vec<Region> =
         file.regions.into_iter().map(|raw| region(raw, &names, found)).collect();
     let zones: Vec<Zone> = file.zones.into_iter().map(|raw| zone(raw, &names, found)).collect();
-    let tenants =
+    let mut tenants: Vec<_> =
         file.tenants.into_iter().filter_map(|raw| tenant(raw, &names, &zones, found)).collect();
+    for raw in file.issuers {
+        issuer::add(raw, &mut tenants, found);
+    }
     let links = links(file.links, &names, found);
     World {
         reread: Reread::default(),

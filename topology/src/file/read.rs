@@ -5,12 +5,14 @@ use toml::de::{DeTable, DeValue};
 
 use super::fields;
 use crate::mistakes::{self, At, Found, line_of, meant};
+use crate::world::ClaimValues;
 
 pub(super) struct File {
     pub(super) name: Option<At<String>>,
     pub(super) regions: Vec<Region>,
     pub(super) zones: Vec<Zone>,
     pub(super) tenants: Vec<Tenant>,
+    pub(super) issuers: Vec<Issuer>,
     pub(super) links: Vec<Link>,
 }
 
@@ -46,13 +48,31 @@ pub(super) struct Tenant {
     pub(super) durability: Option<At<String>>,
     pub(super) home: Option<At<String>>,
     pub(super) issuer: Option<At<String>>,
-    pub(super) jwks_file: Option<At<String>>,
-    pub(super) jwks: Option<At<String>>,
+    pub(super) keys: Keys,
     pub(super) client: PublicClient,
     pub(super) known_members_only: Option<bool>,
     pub(super) directory: Option<At<String>>,
     pub(super) limits: TenantLimits,
     pub(super) edit_window_s: Option<At<u32>>,
+}
+
+pub(super) struct Issuer {
+    pub(super) url: Option<At<String>>,
+    pub(super) tenant: Option<At<String>>,
+    pub(super) keys: Keys,
+    pub(super) audience: Option<Vec<At<String>>>,
+    pub(super) client_claim: Option<At<String>>,
+    pub(super) clients: Option<Vec<At<String>>>,
+    pub(super) require: Option<ClaimValues>,
+    pub(super) user_claim: Option<At<String>>,
+    pub(super) user_prefix: Option<At<String>>,
+    pub(super) name: Option<At<String>>,
+    pub(super) client: PublicClient,
+}
+
+pub(super) struct Keys {
+    pub(super) jwks_file: Option<At<String>>,
+    pub(super) jwks: Option<At<String>>,
 }
 
 pub(super) struct PublicClient {
@@ -86,7 +106,7 @@ pub(super) fn file(text: &str, found: &mut Found) -> Option<File> {
     let root = mistakes::root(text, found)?;
     let root = root.get_ref();
     for key in root.keys() {
-        let known = ["name", "region", "zone", "tenant", "link"];
+        let known = ["name", "region", "zone", "tenant", "issuer", "link"];
         if !known.contains(&key.get_ref().as_ref()) {
             let line = line_of(text, key.span().start);
             unknown(
@@ -105,6 +125,7 @@ pub(super) fn file(text: &str, found: &mut Found) -> Option<File> {
         regions: sections(text, root, "region", found, region),
         zones: sections(text, root, "zone", found, zone),
         tenants: sections(text, root, "tenant", found, tenant),
+        issuers: sections(text, root, "issuer", found, issuer),
         links: sections(text, root, "link", found, link),
     })
 }
@@ -146,13 +167,8 @@ fn tenant(s: &mut Section<'_, '_>) -> Tenant {
         durability: s.text("durability"),
         home: s.text("home"),
         issuer: s.text("issuer"),
-        jwks_file: s.text("jwks_file"),
-        jwks: s.text("jwks"),
-        client: PublicClient {
-            client_id: s.text("client_id"),
-            scopes: s.text("scopes"),
-            resource: s.text("resource"),
-        },
+        keys: keys(s),
+        client: public_client(s),
         known_members_only: s.flag("known_members_only"),
         directory: s.text("directory"),
         limits: TenantLimits {
@@ -168,6 +184,34 @@ fn tenant(s: &mut Section<'_, '_>) -> Tenant {
             conversations_per_user: s.whole("conversations_per_user"),
         },
         edit_window_s: s.long("edit_window_s"),
+    }
+}
+
+fn issuer(s: &mut Section<'_, '_>) -> Issuer {
+    Issuer {
+        url: s.text("url"),
+        tenant: s.text("tenant"),
+        keys: keys(s),
+        audience: s.names("audience"),
+        client_claim: s.text("client_claim"),
+        clients: s.names("clients"),
+        require: s.claims("require"),
+        user_claim: s.text("user_claim"),
+        user_prefix: s.text("user_prefix"),
+        name: s.text("name"),
+        client: public_client(s),
+    }
+}
+
+fn keys(s: &mut Section<'_, '_>) -> Keys {
+    Keys { jwks_file: s.text("jwks_file"), jwks: s.text("jwks") }
+}
+
+fn public_client(s: &mut Section<'_, '_>) -> PublicClient {
+    PublicClient {
+        client_id: s.text("client_id"),
+        scopes: s.text("scopes"),
+        resource: s.text("resource"),
     }
 }
 
@@ -303,6 +347,20 @@ impl<'a> Section<'a, '_> {
             Some(value) => Some(At { value, line }),
             None => self.wrong_type(key, line, "a number"),
         }
+    }
+
+    fn claims(&mut self, key: &'static str) -> Option<ClaimValues> {
+        let (value, line) = self.value(key)?;
+        let text = |value: &Spanned<DeValue<'_>>| value.get_ref().as_str().map(str::to_owned);
+        let texts = |value: &Spanned<DeValue<'_>>| match value.get_ref().as_array() {
+            Some(many) if !many.is_empty() => many.iter().map(text).collect(),
+            _ => Some(vec![text(value)?]),
+        };
+        let claims = value.as_table().and_then(|table| {
+            let claims = table.iter();
+            claims.map(|(name, value)| Some((name.get_ref().to_string(), texts(value)?))).collect()
+        });
+        claims.or_else(|| self.wrong_type(key, line, "a table of texts, or of lists of texts"))
     }
 
     fn names(&mut self, key: &'static str) -> Option<Vec<At<String>>> {

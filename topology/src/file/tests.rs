@@ -70,7 +70,7 @@ fn a_good_file_says_what_it_says() {
     assert_eq!(world.zones[0].founding_regions, world.zones[0].regions);
     assert_eq!((world.zones[0].shards, world.zones[0].founding_shards), (4, 4));
     assert_eq!(world.tenants[0].home, Some(world.regions[2].id));
-    assert!(world.tenants[1].identity.is_some());
+    assert_eq!(world.tenants[1].providers.len(), 1);
     assert_eq!(world.links[0].loss, 0.01);
 }
 

@@ -1,5 +1,7 @@
 //! What a node says of its world, so that nodes notice when they run in different ones.
 
+use std::collections::BTreeSet;
+
 use sha2::{Digest, Sha256};
 use wire::ZoneId;
 use wire::stream::WorldClaim;
@@ -21,9 +23,10 @@ impl World {
             format!("region {id:?} {name} {lat} {lon} {edges} {cores} {successors:?}")
         }));
         lines.extend(self.tenants.iter().map(|tenant| {
-            let super::Tenant { id, zone, durability, home, identity, .. } = tenant;
+            let super::Tenant { id, zone, durability, home, providers, .. } = tenant;
             let super::Tenant { known_members_only, directory, limits, .. } = tenant;
-            let issuer = identity.as_ref().map(|identity| &identity.issuer);
+            let issuers: BTreeSet<String> = providers.iter().map(|it| it.issuer.clone()).collect();
+            let issuer = issuers.into_iter().reduce(|all, next| all + " " + &next);
             let known = if *known_members_only { " known" } else { "" };
             let found = if *directory { " found" } else { "" };
             format!(

@@ -3,7 +3,7 @@
 //! Tenants are the one part of a world that may change under running nodes. Where a known tenant's
 //! data lives may not: ids that are derived from users' names depend on it.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, PoisonError, RwLock};
 
 use wire::{Durability, RegionId, TenantId, ZoneId};
@@ -75,18 +75,19 @@ impl World {
         }
     }
 
-    /// The issuers at which pages sign users in, by tenant.
+    /// The issuers at which pages sign users in, sorted by name.
     #[must_use]
-    pub fn sign_ins(&self) -> BTreeMap<TenantId, (String, PublicClient)> {
-        let of = |tenant: &Tenant| {
-            let identity = tenant.identity.as_ref()?;
-            let client = identity.client.clone()?;
-            Some((tenant.id.clone(), (identity.issuer.clone(), client)))
+    pub fn sign_ins(&self) -> Vec<(String, PublicClient)> {
+        let reread = self.reread.now();
+        let tenants: Vec<&Tenant> = match &reread {
+            Some(reread) => reread.values().collect(),
+            None => self.tenants.iter().collect(),
         };
-        match self.reread.now() {
-            Some(reread) => reread.values().filter_map(of).collect(),
-            None => self.tenants.iter().filter_map(of).collect(),
-        }
+        let providers = tenants.iter().flat_map(|tenant| &tenant.providers);
+        let mut sign_ins: Vec<_> =
+            providers.filter_map(|it| Some((it.issuer.clone(), it.client.clone()?))).collect();
+        sign_ins.sort_by(|(_, a), (_, b)| a.name.cmp(&b.name));
+        sign_ins
     }
 
     /// Makes it as it was when it was read first.
@@ -133,9 +134,13 @@ mod tests {
         let world = with(issuer).unwrap();
         assert!(world.sign_ins().is_empty());
         world.take_tenants(&with(&format!("{issuer}\nclient_id = 'web'")).unwrap()).unwrap();
-        let client =
-            PublicClient { client_id: "web".into(), scopes: vec!["openid".into()], resource: None };
-        assert!(world.sign_ins().into_values().eq([("https://id.example".to_owned(), client)]));
+        let client = PublicClient {
+            name: "demo".into(),
+            client_id: "web".into(),
+            scopes: vec!["openid".into()],
+            resource: None,
+        };
+        assert_eq!(world.sign_ins(), [("https://id.example".to_owned(), client)]);
         assert!(
             with("client_id = 'web'").is_err() && with(&format!("{issuer}\nscopes = 'a'")).is_err()
         );

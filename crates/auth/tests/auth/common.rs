@@ -1,7 +1,11 @@
 //! A mesh of two tenants with identity providers of their own, and pens to forge with.
 #![allow(dead_code, reason = "each test file uses a part")]
 
-use hearth_auth::{Claims, DevIssuer, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions};
+use std::collections::BTreeMap;
+
+use hearth_auth::{
+    ClaimMapping, Claims, DevIssuer, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions,
+};
 use jsonwebtoken::jwk::Jwk;
 use jsonwebtoken::{Algorithm, EncodingKey, Header};
 use serde_json::{Value, json};
@@ -16,6 +20,10 @@ pub(crate) fn tenant(name: &str) -> TenantId {
 
 pub(crate) fn user(name: &str) -> UserId {
     UserId::new(name).unwrap()
+}
+
+pub(crate) fn values(claim: &str, value: &str) -> BTreeMap<String, Vec<String>> {
+    [(claim.to_owned(), vec![value.to_owned()])].into()
 }
 
 pub(crate) fn rsa() -> EncodingKey {
@@ -60,7 +68,8 @@ pub(crate) fn mesh() -> Mesh {
     let issuer = |name: &str, issuer: &str, jwks: &Value| TenantIssuer {
         tenant: tenant(name),
         issuer: issuer.into(),
-        jwks: Jwks::parse(&jwks.to_string()).unwrap(),
+        jwks: Some(Jwks::parse(&jwks.to_string()).unwrap()),
+        mapping: ClaimMapping { require: values("tenant", name), ..ClaimMapping::default() },
     };
     let dev = DevIssuer::from_seed([1; 32]);
     let verifier = Verifier::new(VerifierOptions {

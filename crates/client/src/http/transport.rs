@@ -110,13 +110,12 @@ impl tower::Service<Uri> for Connector {
     }
 }
 
-/// A connection to an edge's URL: to the first of its addresses that answers, and over TLS if the
-/// URL says so.
-pub(crate) async fn connect(
-    net: &dyn net::Net,
-    trust: &Trust,
-    url: &str,
-) -> io::Result<net::Stream> {
+/// A connection to `http://host:port` or `https://host:port`: to the first of its addresses that
+/// answers, and over TLS if the URL says so. Cancel safe.
+///
+/// # Errors
+/// When no address answers, or the host does not prove its name.
+pub async fn connect(net: &dyn net::Net, trust: &Trust, url: &str) -> io::Result<net::Stream> {
     let edge = authority(url)
         .map_err(|why| io::Error::new(io::ErrorKind::InvalidInput, format!("{url} {why}")))?;
     let mut last = io::Error::new(io::ErrorKind::NotFound, "the name has no address");

@@ -90,7 +90,7 @@ impl Process {
         if let (Part::Edge(edge), Some(verifier)) = (&node.part, verifier) {
             edge.take_tenants(&world);
             edge.believe(Arc::new(verifier));
-            let providers = world.tenants.iter().filter(|tenant| tenant.identity.is_some()).count();
+            let providers = world.tenants.iter().flat_map(|tenant| &tenant.providers).count();
             taken.push(format!("{file}: the keys of {providers} identity providers"));
         }
         Ok(taken)

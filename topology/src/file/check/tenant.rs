@@ -3,12 +3,9 @@
 use wire::{Durability, TenantId};
 
 use super::super::read;
-use super::{Names, choice, count, unknown_name};
-use crate::mistakes::{At, Found};
-use crate::world::{IdentityProvider, Jwks, PublicClient, Tenant, TenantLimits, Zone};
-
-/// Issuers reserved for the keys of the mesh itself.
-const RESERVED_ISSUERS: [&str; 2] = ["hearth-dev", "hearth-mesh"];
+use super::{Names, choice, count, issuer, unknown_name};
+use crate::mistakes::Found;
+use crate::world::{Tenant, TenantLimits, Zone};
 
 pub(super) fn tenant(
     raw: read::Tenant,
@@ -40,7 +37,8 @@ pub(super) fn tenant(
         let problem = format!("the home \"{}\" is not in the zone \"{}\"", name.value, zone.name);
         found.add(name.line, problem, "choose one of the zone's regions, or leave the line out");
     }
-    let identity = identity(raw.issuer, raw.jwks_file, raw.jwks, raw.client, found);
+    let own_name = raw.name.as_ref().map_or("", |name| &name.value);
+    let provider = issuer::of_tenant(own_name, raw.issuer, raw.keys, raw.client, found);
     let known_members_only = raw.known_members_only.unwrap_or(false);
     let listed = [("off", false), ("on", true)];
     let directory =
@@ -56,7 +54,7 @@ pub(super) fn tenant(
         zone,
         durability,
         home,
-        identity,
+        providers: provider.into_iter().collect(),
         known_members_only,
         directory,
         limits,
@@ -76,74 +74,6 @@ fn too_few_regions(zone: &Zone, line: usize, found: &mut Found) {
         ),
     };
     found.add(line, format!("{problem} (zone \"{}\")", zone.name), cure);
-}
-
-fn identity(
-    issuer: Option<At<String>>,
-    jwks_file: Option<At<String>>,
-    jwks: Option<At<String>>,
-    client: read::PublicClient,
-    found: &mut Found,
-) -> Option<IdentityProvider> {
-    let client = public_client(client, issuer.is_some(), found);
-    let keys = match (jwks_file, jwks) {
-        (Some(_), Some(jwks)) => {
-            found.add(
-                jwks.line,
-                "both jwks_file and jwks",
-                "keep the one that holds the issuer's keys",
-            );
-            return None;
-        }
-        (Some(file), None) => Some((file.line, Jwks::File(file.value.into()))),
-        (None, Some(inline)) => Some((inline.line, Jwks::Inline(inline.value))),
-        (None, None) => None,
-    };
-    match (issuer, keys) {
-        (Some(issuer), Some((_, jwks))) => {
-            if issuer.value.is_empty() || RESERVED_ISSUERS.contains(&issuer.value.as_str()) {
-                let problem = format!("\"{}\" cannot be an issuer of a tenant", issuer.value);
-                found.add(issuer.line, problem, "write the `iss` of its identity provider");
-            }
-            Some(IdentityProvider { issuer: issuer.value, jwks, client })
-        }
-        (Some(issuer), None) => {
-            found.add(
-                issuer.line,
-                "an issuer without keys",
-                "add jwks_file = \"...\" or jwks = '...'",
-            );
-            None
-        }
-        (None, Some((line, _))) => {
-            found.add(
-                line,
-                "keys without an issuer",
-                "add issuer = \"...\", the `iss` of the tokens they sign",
-            );
-            None
-        }
-        (None, None) => None,
-    }
-}
-
-fn public_client(
-    given: read::PublicClient,
-    has_issuer: bool,
-    found: &mut Found,
-) -> Option<PublicClient> {
-    let read::PublicClient { client_id, scopes, resource } = given;
-    let line = client_id.as_ref().or(scopes.as_ref()).or(resource.as_ref())?.line;
-    let Some(client_id) = client_id.filter(|_| has_issuer) else {
-        found.add(line, "half of a sign-in", "a page needs both issuer and client_id");
-        return None;
-    };
-    let scopes = scopes.as_ref().map_or("openid", |scopes| &scopes.value);
-    Some(PublicClient {
-        client_id: client_id.value,
-        scopes: scopes.split_whitespace().map(str::to_owned).collect(),
-        resource: resource.map(|resource| resource.value),
-    })
 }
 
 fn limits(given: read::TenantLimits, found: &mut Found) -> TenantLimits {

@@ -1,0 +1,103 @@
+//! Tokens as ordinary identity providers make them, and keys that are fetched.
+
+use hearth_auth::{
+    AuthError, ClaimMapping, Jwks, StreamKey, TenantIssuer, Verifier, VerifierOptions,
+};
+use jsonwebtoken::Algorithm;
+use serde_json::{Value, json};
+
+use crate::common::{ACME, NOW_MS, acme, but, claims, p256, public, tenant, values};
+
+fn keys() -> Jwks {
+    let set = json!({"keys": [7, {"kty": "RSA"}, public(&p256(), Algorithm::ES256, Some("e"))]});
+    let (keys, skipped) = Jwks::parse_published(&set.to_string()).unwrap();
+    assert_eq!(skipped.len(), 2);
+    keys
+}
+
+/// Tenants of one issuer, whose keys are not fetched yet.
+fn verifier(tenants: &[(&str, ClaimMapping)]) -> Verifier {
+    let issuers = tenants.iter().map(|(name, mapping)| TenantIssuer {
+        tenant: tenant(name),
+        issuer: ACME.into(),
+        jwks: None,
+        mapping: mapping.clone(),
+    });
+    let options = VerifierOptions {
+        tenants: ["acme", "globex"].map(tenant).to_vec(),
+        issuers: issuers.collect(),
+        dev: None,
+        stream: StreamKey::from_seed([2; 32]),
+    };
+    Verifier::new(options).unwrap()
+}
+
+/// `tenant/user` of a token with these claims beside good ones.
+fn who(tenants: &[(&str, ClaimMapping)], more: Value) -> Result<String, AuthError> {
+    let (mut verifier, mut claims) = (verifier(tenants), but("tenant", Value::Null));
+    verifier.set_fetched(ACME, Some(keys()));
+    claims.as_object_mut().unwrap().extend(more.as_object().unwrap().clone());
+    let claims = verifier.verify_identity(&acme(&claims), NOW_MS)?;
+    Ok(format!("{}/{}", claims.tenant, claims.user))
+}
+
+fn requiring(claim: &str, value: &str) -> ClaimMapping {
+    ClaimMapping { require: values(claim, value), ..ClaimMapping::default() }
+}
+
+#[test]
+fn the_issuer_decides_the_tenant_whatever_the_token_says() {
+    let tenants = [("acme", ClaimMapping::default())];
+    assert_eq!(who(&tenants, json!({"tenant": "globex"})).unwrap(), "acme/ann");
+}
+
+#[test]
+fn a_claim_chooses_one_of_the_tenants_of_its_issuer_or_none() {
+    let tenants = [("acme", requiring("/org/ids", "a")), ("globex", requiring("/org/ids", "g"))];
+    let of = |ids| who(&tenants, json!({"org": {"ids": ids}}));
+    assert_eq!(of(json!("a")).unwrap(), "acme/ann");
+    assert_eq!(of(json!(["x", "g"])).unwrap(), "globex/ann");
+    for ids in [json!(["a", "g"]), json!("x a"), json!(null), json!({"a": "a"})] {
+        assert_eq!(of(ids), Err(AuthError::Issuer));
+    }
+}
+
+#[test]
+fn another_claim_may_name_the_user() {
+    let (user_claim, user_prefix) = ("oid".to_owned(), "entra:".to_owned());
+    let tenants = [("acme", ClaimMapping { user_claim, user_prefix, ..requiring("scp", "chat") })];
+    assert_eq!(who(&tenants, json!({"oid": "7", "scp": "mail chat"})).unwrap(), "acme/entra:7");
+    let nameless = who(&tenants, json!({"oid": "", "scp": "chat"}));
+    assert_eq!(nameless, Err(AuthError::Claim("of the user")));
+}
+
+#[test]
+fn the_client_may_stand_for_the_audience() {
+    let mapping = ClaimMapping { recipient: values("azp", "web"), ..ClaimMapping::default() };
+    let of = |azp, aud| who(&[("acme", mapping.clone())], json!({"azp": azp, "aud": aud}));
+    assert!(of("web", "account").is_ok());
+    assert_eq!(of("other", "hearth"), Err(AuthError::Claim("of the client")));
+    assert_eq!(of("web", "web"), Err(AuthError::NoAccessToken));
+}
+
+#[test]
+fn an_id_token_is_refused_although_its_audience_fits() {
+    let tenants = [("acme", ClaimMapping::default())];
+    for (name, value) in [("typ", "ID"), ("token_use", "id"), ("nonce", "n"), ("at_hash", "h")] {
+        assert_eq!(who(&tenants, json!({name: value})), Err(AuthError::NoAccessToken), "{name}");
+    }
+    assert!(who(&tenants, json!({"typ": "Bearer", "nonce": "n"})).is_ok());
+}
+
+#[test]
+fn fetched_keys_outlive_a_reload_and_not_their_withdrawal() {
+    let (tenants, token) = ([("acme", ClaimMapping::default())], acme(&claims()));
+    let (mut first, mut reloaded) = (verifier(&tenants), verifier(&tenants));
+    assert_eq!(first.verify_identity(&token, NOW_MS), Err(AuthError::KeysUnavailable));
+    first.set_fetched(ACME, Some(keys()));
+    reloaded.inherit_fetched(&first);
+    let signed_by = reloaded.verify_identity(&token, NOW_MS).unwrap().signed_by;
+    reloaded.set_fetched(ACME, Some(Jwks::parse_published(r#"{"keys":[]}"#).unwrap().0));
+    assert_eq!(reloaded.verify_identity(&token, NOW_MS), Err(AuthError::Key));
+    assert!(!reloaded.trusts(signed_by));
+}

@@ -1,0 +1,128 @@
+// A real OpenID provider on loopback. Its tokens name no tenant, as those of most providers.
+
+import { generateKeyPairSync, randomUUID } from "node:crypto";
+import { once } from "node:events";
+import { readFileSync } from "node:fs";
+import { createServer, type RequestListener } from "node:http";
+import type { AddressInfo } from "node:net";
+import { join } from "node:path";
+import type { Page } from "@playwright/test";
+import Oidc, { type ClientMetadata, type Configuration } from "oidc-provider";
+import { type Mesh, ROOT } from "./mesh.ts";
+
+const RESOURCE = "https://chat.example.org";
+const PAGE_CLIENT = "hearth-web";
+const MACHINE = { client_id: "machine", client_secret: randomUUID() };
+
+function newKey() {
+  const { privateKey } = generateKeyPairSync("ec", { namedCurve: "P-256" });
+  return { ...privateKey.export({ format: "jwk" }), kid: randomUUID() };
+}
+
+export class Provider {
+  /** How often its keys were asked for. */
+  keyFetches = 0;
+  /** While set, it answers 503. */
+  isDown = false;
+  /** The first one signs. */
+  private keys = [newKey()];
+  private pages: string[] = [];
+  private handler?: RequestListener;
+  private readonly server = createServer((request, response) => {
+    if (this.isDown) return response.writeHead(503).end();
+    if (request.url === "/jwks") this.keyFetches += 1;
+    // Its sign-in form would load a font from the internet.
+    response.setHeader("content-security-policy", "style-src 'unsafe-inline'");
+    this.handler ??= new Oidc(this.issuer, this.configuration()).callback();
+    return this.handler(request, response);
+  });
+
+  private constructor(private readonly tokenTtlS: number) {}
+
+  static async start({ tokenTtlS = 600 } = {}): Promise<Provider> {
+    const provider = new Provider(tokenTtlS);
+    await once(provider.server.listen(0, "127.0.0.1"), "listening");
+    return provider;
+  }
+
+  get issuer(): string {
+    return `http://127.0.0.1:${(this.server.address() as AddressInfo).port}`;
+  }
+
+  /** A shipped world whose tenant `demo` signs in here. */
+  world(shipped = "three-regions"): string {
+    return `${readFileSync(join(ROOT, `topology/worlds/${shipped}.toml`), "utf8")}
+      [[issuer]]
+      url = "${this.issuer}"
+      tenant = "demo"
+      name = "Example"
+      client_id = "${PAGE_CLIENT}"
+      resource = "${RESOURCE}"`;
+  }
+
+  /** Registers the chat page of each edge as a redirect URI. */
+  register(mesh: Mesh): void {
+    this.pages = mesh.regions.map(({ edge }) => `${edge}/`);
+    this.handler = undefined;
+  }
+
+  /** Signs with a new key from now on, and keeps publishing so many of the last ones. */
+  rotate({ keep }: { keep: number }): void {
+    this.keys = [newKey(), ...this.keys.slice(0, keep)];
+    this.handler = undefined;
+  }
+
+  /** Fills in its forms, on a page that was sent here. */
+  async signIn(page: Page, user: string): Promise<void> {
+    await page.locator("[name=login]").fill(user);
+    await page.locator("[name=password]").fill("any");
+    await page.getByRole("button", { name: "Sign-in" }).click();
+    await page.getByRole("button", { name: "Continue" }).click();
+  }
+
+  /** An access token of the user `machine`, by client credentials. */
+  async token(): Promise<string> {
+    const grant = { grant_type: "client_credentials", resource: RESOURCE, ...MACHINE };
+    const body = new URLSearchParams(grant);
+    const answer = await fetch(`${this.issuer}/token`, { method: "POST", body });
+    if (!answer.ok) throw new Error(await answer.text());
+    return (await answer.json()).access_token;
+  }
+
+  stop(): void {
+    this.server.close().closeAllConnections();
+  }
+
+  private configuration(): Configuration {
+    const page: ClientMetadata = {
+      client_id: PAGE_CLIENT,
+      token_endpoint_auth_method: "none",
+      grant_types: ["authorization_code", "refresh_token"],
+      redirect_uris: this.pages,
+    };
+    const machine: ClientMetadata = {
+      ...MACHINE,
+      token_endpoint_auth_method: "client_secret_post",
+      grant_types: ["client_credentials"],
+      response_types: [],
+    };
+    return {
+      jwks: { keys: this.keys },
+      clients: [page, machine],
+      clientDefaults: { id_token_signed_response_alg: "ES256" },
+      clientBasedCORS: () => true,
+      issueRefreshToken: () => true,
+      ttl: { AccessToken: this.tokenTtlS, ClientCredentials: this.tokenTtlS },
+      features: {
+        clientCredentials: { enabled: true },
+        resourceIndicators: {
+          getResourceServerInfo: () => ({
+            scope: "",
+            audience: "hearth",
+            accessTokenFormat: "jwt",
+          }),
+        },
+      },
+    };
+  }
+}
