@@ -18,6 +18,7 @@ pub(crate) mod people;
 pub(crate) mod problem;
 pub(crate) mod receipts;
 pub(crate) mod token;
+mod web;
 
 use std::sync::Arc;
 
@@ -73,7 +74,7 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
         .route("/v1/limits", get(limits::limits))
         .route("/v1/config", get(config::config))
         .route("/v1/dev/token", post(config::dev_token))
-        .fallback(|| async { Refused::new(ErrorCode::NotFound, "no such path").into_response() })
+        .fallback(web::file)
         .method_not_allowed_fallback(|| async {
             let refused =
                 Refused::new(ErrorCode::BadRequest, "this path does not know this method");

@@ -15,10 +15,12 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("store", &["conversation", "wire"]),
     ("regional", &["runtime", "wire"]),
     ("auth", &["wire"]),
-    ("node", &["net", "runtime", "topology", "wire"]),
+    ("assets", &[]),
+    ("node", &["assets", "net", "runtime", "topology", "wire"]),
     (
         "edge",
         &[
+            "assets",
             "auth",
             "conversation",
             "mesh",
@@ -55,6 +57,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
+    "assets",
     "auth",
     "client",
     "conversation",

@@ -25,18 +25,32 @@ fn explained() -> Vec<(usize, String, Vec<String>)> {
 }
 
 fn outside() -> BTreeSet<String> {
-    workspace_dependencies().into_iter().filter(|(_, ours)| !ours).map(|(name, _)| name).collect()
+    let crates = workspace_dependencies().into_iter().filter(|(_, ours)| !ours);
+    crates.map(|(name, _)| name).chain(npm_packages()).collect()
+}
+
+/// Without ours, and without the type declarations of others.
+fn npm_packages() -> Vec<String> {
+    let mut names = Vec::new();
+    for file in files().iter().filter(|file| file.ends_with("package.json")) {
+        let manifest: serde_json::Value =
+            serde_json::from_str(&read(file).unwrap_or_default()).expect("npm took it");
+        let tables = ["dependencies", "devDependencies"].map(|key| manifest[key].as_object());
+        names.extend(tables.into_iter().flatten().flat_map(|table| table.keys().cloned()));
+    }
+    names.retain(|name| !name.starts_with("@hearth/") && !name.starts_with("@types/"));
+    names
 }
 
 #[test]
-fn every_outside_crate_is_explained_in_one_line() {
+fn every_outside_library_is_explained_in_one_line() {
     let explained = explained();
     let outside = outside();
     let mut findings = Vec::new();
     for name in &outside {
         if !explained.iter().any(|(_, explained, _)| explained == name) {
             findings
-                .push(Finding::new("Cargo.toml", format!("`{name}` has no line in {EXPLAINED}")));
+                .push(Finding::new(EXPLAINED, format!("`{name}` has no line")));
         }
     }
     let mut seen = BTreeSet::new();
@@ -55,7 +69,7 @@ fn every_outside_crate_is_explained_in_one_line() {
         );
     }
     none(
-        "docs/dependencies.md explains the outside crates of the root manifest, and nothing else",
+        "docs/dependencies.md explains the outside crates and npm packages, and nothing else",
         "a line `| name | what for | why this one |` for each, with the name in backticks; take the line of a dropped one out",
         findings,
     );

@@ -48,7 +48,8 @@ fn crates_come_from_crates_io_and_from_nowhere_else() {
             .iter()
             .any(|start| text.starts_with(start));
         let named = text.contains(concat!("sparse", "+"));
-        if foreign_source || named || (is_cargo && configured) {
+        let resolved = text.starts_with(r#""resolved": "http"#);
+        if foreign_source || named || resolved || (is_cargo && configured) {
             findings.push(Finding::on_line(file, line, "names a registry"));
         }
     });

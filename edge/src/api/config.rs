@@ -42,9 +42,9 @@ pub(super) async fn config(
     let edges = (shared.edges)().into_iter();
     let edges =
         edges.map(|(region, url)| EdgeEntry { region: shared.world.region_name(region), url });
-    let issuers = shared.world.sign_ins().into_iter().map(|(tenant, (issuer, client))| {
-        let PublicClient { client_id, scopes, resource } = client;
-        IssuerEntry { name: tenant.to_string(), issuer, client_id, scopes, resource }
+    let issuers = shared.world.sign_ins().into_iter().map(|(issuer, client)| {
+        let PublicClient { name, client_id, scopes, resource } = client;
+        IssuerEntry { name, issuer, client_id, scopes, resource }
     });
     let features = FEATURES.iter().filter(|(needs, _)| shared.route.mesh.lacking(*needs).is_none());
     Ok(Out(ConfigResponse {

@@ -37,15 +37,15 @@ impl FromRequestParts<Arc<Shared>> for User {
     type Rejection = Refused;
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
-        let user = Self::admit(parts, shared)?;
+        let user = Self::admit(parts, shared).await?;
         Parameters::<Nothing>::of(&parts.uri)?;
         Ok(user)
     }
 }
 
 impl User {
-    fn admit(parts: &Parts, shared: &Shared) -> Result<Self, Refused> {
-        let claims = gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions)?;
+    async fn admit(parts: &Parts, shared: &Shared) -> Result<Self, Refused> {
+        let claims = gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
         Ok(Self { actor: gate::actor(&claims), claims })
     }
 }
@@ -156,7 +156,7 @@ impl<T: DeserializeOwned> FromRequestParts<Arc<Shared>> for With<T> {
     type Rejection = Refused;
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
-        let user = User::admit(parts, shared)?;
+        let user = User::admit(parts, shared).await?;
         Ok(Self { user, parameters: Parameters::of(&parts.uri)? })
     }
 }

@@ -12,11 +12,27 @@ use crate::out;
 /// # Errors
 /// When stdout cannot be written.
 pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
+    pages(local)?;
+    what_runs(mesh, local, dir, wan)?;
+    commands(local)
+}
+
+/// Two people at two regions' edges.
+fn pages(local: &LocalMesh) -> io::Result<()> {
+    out::line("\n  Hearth is up. Open these in two browser windows, and chat:\n")?;
+    for (user, region) in [("ann", local.regions.first()), ("bob", local.regions.last())] {
+        let Some(region) = region else { continue };
+        out::line(format_args!("    {}/#/login/{user}    {user} in {}", region.edge, region.name))?;
+    }
+    Ok(())
+}
+
+fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
     let world = &mesh.material.world;
     let weather =
         if wan { "with the delays of the world" } else { "without delays (--wan adds them)" };
     out::line(format_args!(
-        "\n  Hearth is up: world {}, {weather}. Data in {}.\n",
+        "\n  World {}, {weather}. Data in {}.\n",
         world.name,
         dir.display()
     ))?;
@@ -58,11 +74,16 @@ pub(super) fn print(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool)
              \x20   curl --cacert {ca} …"
         ))?;
     }
+    Ok(())
+}
+
+fn commands(local: &LocalMesh) -> io::Result<()> {
     let [near, far] = [local.regions.first(), local.regions.last()]
         .map(|region| region.map(|region| region.name.as_str()).unwrap_or_default());
     let hearth = program();
     out::line(format_args!(
         "\n  Try, each in a terminal of its own:\n\
+         \x20   {hearth} console        the mesh on a map\n\
          \x20   {hearth} chat --user ann --region {near} @bob\n\
          \x20   {hearth} chat --user bob --region {far} @ann"
     ))?;

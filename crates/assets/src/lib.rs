@@ -1,0 +1,190 @@
+//! The built files of a web page, as HTTP responses. The program embeds them; the edge serves the
+//! chat with them, and the admin listener the console.
+//!
+//! File names have no hash, so that branches do not conflict. One digest over all files stands in
+//! their path instead: `assets/NAME` is served as `a/DIGEST/NAME` and never changes. The files at the
+//! top name them so, and a browser revalidates these on each load.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+use std::collections::HashMap;
+use std::io::Read as _;
+use std::sync::{Arc, OnceLock};
+
+use bytes::Bytes;
+use flate2::Compression;
+use flate2::read::GzEncoder;
+use http::{HeaderMap, HeaderName, Response, StatusCode, header};
+use xxhash_rust::xxh3::{Xxh3, xxh3_64};
+
+/// All but `connect-src`. The policy `hearth` only names the service worker's script.
+const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; \
+    img-src 'self' blob:; font-src 'self'; worker-src 'self'; manifest-src 'self'; \
+    base-uri 'none'; form-action 'none'; frame-ancestors 'none'; \
+    require-trusted-types-for 'script'; trusted-types hearth";
+
+/// The files of one page. Cheap to clone. The default has none.
+#[derive(Clone, Default)]
+pub struct Bundle {
+    digest: u64,
+    files: Arc<HashMap<String, File>>,
+}
+
+struct File {
+    content_type: &'static str,
+    cache_control: &'static str,
+    plain: Bytes,
+    /// Compressed at the first request.
+    gzip: OnceLock<Bytes>,
+}
+
+impl Bundle {
+    /// Takes the files of a `dist` folder, each with its path there.
+    #[must_use]
+    pub fn new(dist: &[(&str, &'static [u8])]) -> Self {
+        let mut hash = Xxh3::new();
+        for (path, content) in dist {
+            hash.update(path.as_bytes());
+            hash.update(content);
+        }
+        let digest = hash.digest();
+        let folder = format!("a/{digest:016x}/");
+        let file = |&(path, content): &(&str, &'static [u8])| {
+            let (served_as, cache_control, plain) = match path.strip_prefix("assets/") {
+                Some(name) => {
+                    (folder.clone() + name, "max-age=31536000, immutable", content.into())
+                }
+                None => (path.to_owned(), "no-cache", linked_to(&folder, content)),
+            };
+            let (content_type, gzip) = (content_type(path), OnceLock::new());
+            (served_as, File { content_type, cache_control, plain, gzip })
+        };
+        Self { digest, files: Arc::new(dist.iter().map(file).collect()) }
+    }
+
+    /// Answers a `GET`. None: there is no such file.
+    ///
+    /// `path` has no leading slash; the empty one is `index.html`. `connect_src` lists the origins
+    /// that the page may talk to beside its own.
+    #[must_use]
+    pub fn respond(
+        &self,
+        path: &str,
+        request: &HeaderMap,
+        connect_src: &[String],
+    ) -> Option<Response<Bytes>> {
+        let file = self.files.get(if path.is_empty() { "index.html" } else { path })?;
+        let policy = policy(connect_src);
+        // Browsers keep the old policy after a 304, so a new policy needs a new tag.
+        let tag = format!("\"{:016x}\"", self.digest ^ xxh3_64(policy.as_bytes()));
+        let response = Response::builder()
+            .header(header::CONTENT_TYPE, file.content_type)
+            .header(header::CACHE_CONTROL, file.cache_control)
+            .header(header::ETAG, format!("W/{tag}"))
+            .header(header::VARY, "accept-encoding")
+            .header(header::CONTENT_SECURITY_POLICY, policy)
+            .header(header::X_CONTENT_TYPE_OPTIONS, "nosniff")
+            .header(header::REFERRER_POLICY, "no-referrer");
+        let response = if list(request, header::IF_NONE_MATCH).any(|it| it.ends_with(&tag)) {
+            response.status(StatusCode::NOT_MODIFIED).body(Bytes::new())
+        } else if list(request, header::ACCEPT_ENCODING).any(is_gzip) {
+            let body = file.gzip.get_or_init(|| gzip(&file.plain));
+            response.header(header::CONTENT_ENCODING, "gzip").body(body.clone())
+        } else {
+            response.body(file.plain.clone())
+        };
+        Some(response.expect("every header is visible ASCII"))
+    }
+}
+
+fn linked_to(folder: &str, content: &'static [u8]) -> Bytes {
+    match std::str::from_utf8(content) {
+        Ok(text) => text.replace("./assets/", &format!("./{folder}")).into(),
+        Err(_) => content.into(),
+    }
+}
+
+fn content_type(path: &str) -> &'static str {
+    match path.rsplit('.').next() {
+        Some("html") => "text/html; charset=utf-8",
+        Some("js") => "text/javascript; charset=utf-8",
+        Some("css") => "text/css; charset=utf-8",
+        Some("webmanifest") => "application/manifest+json",
+        Some("svg") => "image/svg+xml",
+        Some("png") => "image/png",
+        _ => "application/octet-stream",
+    }
+}
+
+/// Identity providers name some of the origins, and must not add directives or wildcards.
+fn policy(connect_src: &[String]) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || ":/.-_".contains(c);
+    let origins = connect_src.iter().filter(|origin| origin.chars().all(is_plain));
+    origins.fold(format!("{POLICY}; connect-src 'self'"), |policy, origin| policy + " " + origin)
+}
+
+/// The elements of a header that is a list (RFC 9110, section 5.6.1).
+fn list(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
+    let lines = headers.get_all(name).into_iter().filter_map(|line| line.to_str().ok());
+    lines.flat_map(|line| line.split(',')).map(str::trim)
+}
+
+fn is_gzip(coding: &str) -> bool {
+    let (name, weight) = coding.split_once(';').unwrap_or((coding, "q=1"));
+    let weight = weight.trim().trim_start_matches("q=").parse::<f32>();
+    name.trim().eq_ignore_ascii_case("gzip") && weight.is_ok_and(|weight| weight > 0.0)
+}
+
+fn gzip(plain: &[u8]) -> Bytes {
+    let mut packed = Vec::new();
+    GzEncoder::new(plain, Compression::best()).read_to_end(&mut packed).expect("memory is read");
+    packed.into()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bundle(script: &'static str) -> Bundle {
+        Bundle::new(&[("assets/app.js", script.as_bytes()), ("index.html", b"./assets/app.js")])
+    }
+
+    fn get(bundle: &Bundle, path: &str) -> Option<Response<Bytes>> {
+        bundle.respond(path, &HeaderMap::new(), &[])
+    }
+
+    #[test]
+    fn a_file_is_cached_for_ever_under_a_path_that_no_other_build_has() {
+        let (old, new) = (bundle("old"), bundle("new"));
+        let index = get(&old, "").unwrap();
+        assert_eq!(index.headers()["cache-control"], "no-cache");
+        let link = std::str::from_utf8(&index.body()[2..]).unwrap();
+        let script = get(&old, link).unwrap();
+        assert_eq!(script.body(), "old");
+        assert_eq!(script.headers()["cache-control"], "max-age=31536000, immutable");
+        assert!(get(&new, link).is_none() && get(&old, "assets/app.js").is_none());
+    }
+
+    #[test]
+    fn a_page_is_sent_again_when_its_files_or_its_policy_change() {
+        let tag = get(&bundle("old"), "").unwrap().headers()["etag"].clone();
+        let cached = HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]);
+        let status = |script, origins: &[String]| {
+            bundle(script).respond("", &cached, origins).unwrap().status().as_u16()
+        };
+        let edge = ["https://edge.example".to_owned()];
+        assert_eq!([status("old", &[]), status("new", &[]), status("old", &edge)], [304, 200, 200]);
+    }
+
+    #[test]
+    fn an_origin_adds_nothing_but_itself_to_the_policy() {
+        let origins = ["wss://edge:8443", "https://a;script-src", "https://*", "a b", "a\n"];
+        assert!(policy(&origins.map(String::from)).ends_with("connect-src 'self' wss://edge:8443"));
+    }
+
+    #[test]
+    fn only_a_client_that_accepts_gzip_gets_it() {
+        let codings = ["gzip", "GZIP; q=0.5", "gzip;q=0", "br"];
+        assert_eq!(codings.map(is_gzip), [true, true, false, false]);
+    }
+}

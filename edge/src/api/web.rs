@@ -1,0 +1,40 @@
+//! The chat page at `/`, and its files. Anybody may load it: it holds nothing of any tenant.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use auth::discovery::origin;
+use axum::body::Body;
+use axum::extract::State;
+use axum::response::Response;
+use http::Method;
+use http::request::Parts;
+use wire::ErrorCode;
+
+use super::problem::Refused;
+use crate::shared::Shared;
+
+/// Answers every path that is no route.
+pub(super) async fn file(
+    State(shared): State<Arc<Shared>>,
+    Parts { method, uri, headers, .. }: Parts,
+) -> Result<Response, Refused> {
+    let path =
+        uri.path().strip_prefix('/').filter(|_| matches!(method, Method::GET | Method::HEAD));
+    let file = path.and_then(|path| shared.web.respond(path, &headers, &connect_src(&shared)));
+    Ok(file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?.map(Body::from))
+}
+
+/// Where the page may connect: to each edge, and to each provider at which it signs users in.
+fn connect_src(shared: &Shared) -> Vec<String> {
+    let mut origins = BTreeSet::new();
+    let edges = (shared.edges)().into_iter().map(|(_, url)| url).chain([shared.public_url.clone()]);
+    for edge in edges.filter_map(|url| origin(&url)) {
+        origins.extend([edge.replacen("http", "ws", 1), edge]);
+    }
+    for (issuer, _) in shared.world.sign_ins() {
+        origins.extend(origin(&issuer));
+        origins.extend(shared.issuers.token_origin(&issuer));
+    }
+    origins.into_iter().collect()
+}
