@@ -1,0 +1,61 @@
+// The tab that holds the lock runs the SDK's client, with the socket and the outbox, for all tabs.
+
+import { Client, type ClientEvent, type HearthError, type TokenSource } from "@hearth/client";
+import { IndexedDbStore } from "@hearth/client/indexeddb";
+import { edgeUrls } from "../identity/config.ts";
+import { recall, remember } from "../storage/local.ts";
+import type { TabMessage } from "./messages.ts";
+
+export function deviceId(): string {
+  const id = recall<string>("device") ?? `web-${crypto.randomUUID().slice(0, 8)}`;
+  remember("device", id);
+  return id;
+}
+
+export class Leader {
+  private readonly client: Client;
+  /** The last word on each watched user, for tabs that open later. */
+  private readonly presence = new Map<string, ClientEvent>();
+
+  constructor(
+    scope: string,
+    token: TokenSource,
+    private readonly post: (message: TabMessage) => void,
+  ) {
+    const store = new IndexedDbStore(`${scope}outbox`);
+    this.client = new Client({
+      edges: edgeUrls(),
+      discovery: "fallback",
+      device: deviceId(),
+      token,
+      store,
+    });
+    this.client.on("*", (event) => post({ kind: "event", event }));
+    this.client.on("presence", (event) => this.presence.set(event.payload.user_id, event));
+    this.client.on("connected", () => this.presence.clear());
+    this.client.on("message", ({ conversation, payload }) =>
+      this.client.delivered(conversation, payload.seq),
+    );
+  }
+
+  serve(message: TabMessage): void {
+    const { client, post } = this;
+    if (message.kind === "opened") {
+      for (const event of this.snapshot()) post({ kind: "event", event });
+    } else if (message.kind === "call") {
+      Reflect.apply(client[message.method], client, message.args);
+    } else if (message.kind === "enqueue") {
+      const { id, operation } = message;
+      client.enqueue(operation, { id }).queued.then(
+        () => post({ kind: "queued", id }),
+        ({ code, message }: HearthError) => post({ kind: "queued", id, error: { code, message } }),
+      );
+    }
+  }
+
+  private *snapshot(): Iterable<ClientEvent> {
+    yield { type: "state", state: this.client.state };
+    for (const entry of this.client.outbox) yield { type: "outbox", entry };
+    yield* this.presence.values();
+  }
+}

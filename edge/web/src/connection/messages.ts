@@ -1,0 +1,26 @@
+// What the tabs of one account say to each other.
+
+import type { Client, ClientEvent, Failure, Operation } from "@hearth/client";
+
+/** The client's methods that any tab may call. None has an answer. */
+export type Method =
+  | "follow"
+  | "retry"
+  | "discard"
+  | "typing"
+  | "read"
+  | "setPresence"
+  | "watchPresence"
+  | "unwatchPresence";
+
+export type TabMessage =
+  // To the leader.
+  | { kind: "opened" }
+  | { kind: "call"; method: Method; args: Parameters<Client[Method]> }
+  | { kind: "enqueue"; id: string; operation: Operation }
+  // From the leader.
+  | { kind: "elected" }
+  | { kind: "event"; event: ClientEvent }
+  | { kind: "queued"; id: string; error?: Failure }
+  // To all.
+  | { kind: "signed-out" };

@@ -1,0 +1,49 @@
+// The signed-in user's ways to the mesh. They are set once: another account means a new page load.
+
+import { Http, type State, type TokenSource } from "@hearth/client";
+import { computed, signal } from "@preact/signals";
+import { type Account, erase, freshToken, scopeOf } from "../identity/account.ts";
+import { edgeUrls } from "../identity/config.ts";
+import { Database } from "../storage/database.ts";
+import { type Listener, Tabs } from "./tabs.ts";
+
+export let account: Account;
+/** The user's own id. */
+export let me: string;
+export let http: Http;
+export let tabs: Tabs;
+export let cache: Database;
+
+export const state = signal<State>({ phase: "connecting", behind: false, storeFailed: false });
+export const online = computed(() => state.value.phase === "online");
+
+export function openSession(signedIn: Account, listener: Listener): void {
+  account = signedIn;
+  me = account.user;
+  const token = tokenSource();
+  cache = new Database(scoped("cache"));
+  http = new Http({ edges: edgeUrls(), token });
+  tabs = new Tabs(scopeOf(account), token, listener);
+}
+
+export function scoped(key: string): string {
+  return scopeOf(account) + key;
+}
+
+export async function signOut(): Promise<void> {
+  await erase(account).finally(() => tabs.post({ kind: "signed-out" }));
+}
+
+/** Callers share one token, and one request for the next. A failed renewal keeps the old token. */
+function tokenSource(): TokenSource {
+  let token: string | undefined;
+  let next: Promise<string> | undefined;
+  return async ({ reason }) => {
+    if (token && (reason === "connect" || reason === "request")) return token;
+    next ??= freshToken(account).finally(() => {
+      next = undefined;
+    });
+    token = await next;
+    return token;
+  };
+}

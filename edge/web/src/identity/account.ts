@@ -1,0 +1,71 @@
+// Who uses this tab, and where their tokens come from. Identity tokens stay in memory.
+
+import { signal } from "@preact/signals";
+import { recall, remember } from "../storage/local.ts";
+import type { Issuer } from "./config.ts";
+
+export interface Account {
+  user: string;
+  /** Absent after a dev login. */
+  issuer?: Issuer;
+}
+
+/** True when the provider gives no more tokens. Outbox and drafts wait for the next sign-in. */
+export const signInExpired = signal(false);
+
+/** The token of the sign-in, until the connection takes it. */
+let firstToken: string | undefined;
+
+/** The prefix of everything that this browser keeps for an account. */
+export function scopeOf({ user, issuer }: Account): string {
+  return `hearth/${encodeURIComponent(issuer?.issuer ?? "dev")}/${encodeURIComponent(user)}/`;
+}
+
+/** A tab keeps its own account, so two people can share a browser. A new tab takes the latest. */
+export function lastAccount(): Account | undefined {
+  const account = recall<Account>("account", "sessionStorage") ?? recall<Account>("account");
+  remember("account", account, "sessionStorage");
+  return account;
+}
+
+export function signedIn(account: Account, token: string): Account {
+  firstToken = token;
+  remember("account", account);
+  remember("account", account, "sessionStorage");
+  return account;
+}
+
+export async function devLogin(user: string): Promise<Account> {
+  return signedIn({ user }, await devToken(user));
+}
+
+export async function freshToken(account: Account): Promise<string> {
+  const token = firstToken;
+  firstToken = undefined;
+  if (token) return token;
+  if (!account.issuer) return devToken(account.user);
+  return (await import("./oidc.ts")).refresh(account.issuer, scopeOf(account));
+}
+
+/** Removes all that this browser keeps for the account. */
+export async function erase(account: Account): Promise<void> {
+  const scope = scopeOf(account);
+  remember("account", undefined);
+  remember("account", undefined, "sessionStorage");
+  if (account.issuer) await (await import("./oidc.ts")).revoke(account.issuer, scope);
+  for (const { name } of await indexedDB.databases()) {
+    if (name?.includes(scope)) indexedDB.deleteDatabase(name);
+  }
+  for (const key of Object.keys(localStorage)) if (key.startsWith(scope)) remember(key, undefined);
+}
+
+async function devToken(user: string): Promise<string> {
+  const response = await fetch("/v1/dev/token", {
+    method: "POST",
+    headers: { "Content-Type": "application/json" },
+    body: JSON.stringify({ user }),
+  });
+  const answer = await response.json();
+  if (!response.ok) throw new Error(answer.detail);
+  return answer.token;
+}

@@ -1,0 +1,126 @@
+// Sign-in at an OpenID provider: authorization code with PKCE, then rotating refresh tokens.
+// Loaded only when an account has a provider.
+
+import * as oauth from "oauth4webapi";
+import { go, paths } from "../route.ts";
+import { recall, remember } from "../storage/local.ts";
+import { type Account, scopeOf, signedIn, signInExpired } from "./account.ts";
+import type { Issuer } from "./config.ts";
+import { deleteSecret, readSecret, saveSecret } from "./vault.ts";
+
+/** Survives the visit to the provider. */
+interface Attempt {
+  issuer: Issuer;
+  verifier: string;
+  state: string;
+  path: string;
+}
+
+const REDIRECT_URI = `${location.origin}/`;
+const PUBLIC_CLIENT = oauth.None();
+
+export async function redirectTo(issuer: Issuer): Promise<void> {
+  const { server, options } = await discover(issuer);
+  const verifier = oauth.generateRandomCodeVerifier();
+  const state = oauth.generateRandomState();
+  const attempt: Attempt = { issuer, verifier, state, path: location.hash || paths.home };
+  remember("attempt", attempt, "sessionStorage");
+  const url = new URL(server.authorization_endpoint ?? "");
+  const query = {
+    client_id: issuer.client_id,
+    redirect_uri: REDIRECT_URI,
+    response_type: "code",
+    scope: issuer.scopes.join(" "),
+    code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
+    code_challenge_method: "S256",
+    state,
+    ...options.additionalParameters,
+  };
+  for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value);
+  location.assign(url);
+}
+
+/** Takes the provider's answer. One that this tab did not ask for is ignored. */
+export async function complete(answer: URLSearchParams): Promise<Account | undefined> {
+  const attempt = recall<Attempt>("attempt", "sessionStorage");
+  remember("attempt", undefined, "sessionStorage");
+  if (!attempt) return undefined;
+  const { issuer, verifier, state, path } = attempt;
+  go(path, { replace: true });
+  const { server, client, options } = await discover(issuer);
+  const code = oauth.validateAuthResponse(server, client, answer, state);
+  const response = await oauth.authorizationCodeGrantRequest(
+    server,
+    client,
+    PUBLIC_CLIENT,
+    code,
+    REDIRECT_URI,
+    verifier,
+    options,
+  );
+  const tokens = await oauth.processAuthorizationCodeResponse(server, client, response);
+  const account = { user: await userOf(tokens.access_token), issuer };
+  if (tokens.refresh_token) await saveSecret(scopeOf(account), tokens.refresh_token);
+  return signedIn(account, tokens.access_token);
+}
+
+/** One tab at a time: a provider takes the second use of a refresh token for theft. */
+export async function refresh(issuer: Issuer, scope: string): Promise<string> {
+  return navigator.locks.request(`${scope}refresh`, async () => {
+    const secret = await readSecret(scope);
+    signInExpired.value = !secret;
+    if (!secret) throw new Error("the sign-in has expired");
+    const { server, client, options } = await discover(issuer);
+    const response = await oauth.refreshTokenGrantRequest(
+      server,
+      client,
+      PUBLIC_CLIENT,
+      secret,
+      options,
+    );
+    try {
+      const tokens = await oauth.processRefreshTokenResponse(server, client, response);
+      if (tokens.refresh_token) await saveSecret(scope, tokens.refresh_token);
+      return tokens.access_token;
+    } catch (error) {
+      if (error instanceof oauth.ResponseBodyError && error.error === "invalid_grant") {
+        await deleteSecret(scope);
+        signInExpired.value = true;
+      }
+      throw error;
+    }
+  });
+}
+
+export async function revoke(issuer: Issuer, scope: string): Promise<void> {
+  const secret = await readSecret(scope);
+  if (!secret) return;
+  await deleteSecret(scope);
+  try {
+    const { server, client, options } = await discover(issuer);
+    await oauth.revocationRequest(server, client, PUBLIC_CLIENT, secret, options);
+  } catch {
+    // The provider is out of reach or revokes nothing. Our only copy is gone all the same.
+  }
+}
+
+async function discover({ issuer, client_id, resource }: Issuer) {
+  const url = new URL(issuer);
+  const additionalParameters: Record<string, string> = resource ? { resource } : {};
+  const options = {
+    [oauth.allowInsecureRequests]: ["127.0.0.1", "[::1]", "localhost"].includes(url.hostname),
+    signal: () => AbortSignal.timeout(15_000),
+    additionalParameters,
+  };
+  const response = await oauth.discoveryRequest(url, options);
+  const server = await oauth.processDiscoveryResponse(url, response);
+  return { server, client: { client_id }, options };
+}
+
+/** Only the edge knows which claim names the user. */
+async function userOf(token: string): Promise<string> {
+  const response = await fetch("/v1/users/me", { headers: { Authorization: `Bearer ${token}` } });
+  const answer = await response.json();
+  if (!response.ok) throw new Error(answer.detail);
+  return answer.user_id;
+}

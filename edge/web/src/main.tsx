@@ -1,0 +1,45 @@
+// The start of the page: language, then an account, then the chat.
+
+import { render } from "preact";
+import { type Account, lastAccount } from "./identity/account.ts";
+import { refreshConfig } from "./identity/config.ts";
+import { installWorker } from "./install.ts";
+import { start } from "./model/start.ts";
+import { go, paths, route } from "./route.ts";
+import { language, loadLanguage } from "./text/language.ts";
+import { App } from "./views/app.tsx";
+import { SignIn } from "./views/sign-in.tsx";
+import "./styles/index.css";
+
+const root = document.getElementById("root") as HTMLElement;
+
+async function main(): Promise<void> {
+  // A provider's code leaves the address bar before anything else happens.
+  const answer = new URLSearchParams(location.search);
+  history.replaceState(null, "", `/${location.hash}`);
+  const configured = refreshConfig();
+  installWorker();
+  await loadLanguage().catch((error) => console.warn("the page stays in English", error));
+  language.subscribe(loadLanguage);
+
+  const ask = async (error?: Error) => {
+    await configured;
+    return new Promise<Account>((resolve) =>
+      render(<SignIn error={error} onDone={resolve} />, root),
+    );
+  };
+  await start((await knownAccount(answer).catch(ask)) ?? (await ask()));
+  if (route.value.view === "login") go(paths.home, { replace: true });
+  route.subscribe(({ view }) => view === "login" && location.reload());
+  render(<App />, root);
+}
+
+async function knownAccount(answer: URLSearchParams): Promise<Account | undefined> {
+  const fresh =
+    answer.has("state") && (await (await import("./identity/oidc.ts")).complete(answer));
+  if (fresh) return fresh;
+  const last = lastAccount();
+  return route.value.view === "login" && route.value.user !== last?.user ? undefined : last;
+}
+
+main();

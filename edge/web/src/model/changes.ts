@@ -1,0 +1,69 @@
+// What a change does to a message. Pure, and safe to repeat: a page may already show the change.
+
+import type { EventOf, MessagePayload as Message, Operation, ReactionEntry } from "@hearth/client";
+
+export type Change = EventOf<"message" | "edited" | "deleted" | "reaction" | "updated">;
+
+/** Returns the same object when the change concerns another message. */
+export function amend(message: Message, { type, payload }: Change, me: string): Message {
+  if (type === "updated") return message;
+  if (type === "message") return countReply(message, payload);
+  if (payload.seq !== message.seq || message.deleted) return message;
+  switch (type) {
+    case "edited":
+      return {
+        ...message,
+        body: payload.body,
+        mentions: payload.mentions,
+        edited_ts_ms: payload.ts_ms,
+      };
+    case "deleted":
+      return deleted(message);
+    case "reaction": {
+      const mine = payload.sender === me ? payload.active : reaction(message, payload.emoji).me;
+      return withReaction(message, { emoji: payload.emoji, count: payload.count, me: mine });
+    }
+  }
+}
+
+/** The message as it will be once an operation of the outbox is acknowledged. */
+export function anticipate(message: Message, { type, payload }: Operation): Message {
+  if (type === "message.send" || payload.seq !== message.seq || message.deleted) return message;
+  switch (type) {
+    case "message.edit":
+      return { ...message, body: payload.body, mentions: payload.mentions };
+    case "message.delete":
+      return deleted(message);
+    case "reaction.set": {
+      const { emoji, count, me } = reaction(message, payload.emoji);
+      return withReaction(message, {
+        emoji,
+        count: count - Number(me) + Number(payload.active),
+        me: payload.active,
+      });
+    }
+  }
+}
+
+export function reaction(message: Message, emoji: string): ReactionEntry {
+  return (
+    message.reactions?.find((entry) => entry.emoji === emoji) ?? { emoji, count: 0, me: false }
+  );
+}
+
+function withReaction(message: Message, entry: ReactionEntry): Message {
+  const byEmoji = new Map(message.reactions?.map((old) => [old.emoji, old])).set(
+    entry.emoji,
+    entry,
+  );
+  return { ...message, reactions: [...byEmoji.values()].filter(({ count }) => count > 0) };
+}
+
+function deleted(message: Message): Message {
+  return { ...message, deleted: true, body: "", mentions: [], meta: undefined, reactions: [] };
+}
+
+function countReply(root: Message, reply: Message): Message {
+  if (reply.thread !== root.seq || reply.seq <= (root.thread_last_seq ?? 0)) return root;
+  return { ...root, thread_replies: (root.thread_replies ?? 0) + 1, thread_last_seq: reply.seq };
+}

@@ -1,0 +1,230 @@
+// An opened conversation: its group, timeline, open thread and receipts.
+// It paints from the cache first, and then follows the mesh from the cached cursor.
+
+import {
+  type ClientEvent,
+  type Cursor,
+  type GroupPayload,
+  HearthError,
+  type MessagePayload as Message,
+  type Page,
+} from "@hearth/client";
+import { batch, computed, signal } from "@preact/signals";
+import { cache, http, me, tabs } from "../connection/session.ts";
+import { amend, type Change } from "./changes.ts";
+import * as inbox from "./inbox.ts";
+import { Receipts } from "./receipts.ts";
+import { coalesce, inBackground } from "./schedule.ts";
+import { MESSAGES_MAX, PAGE, type Target, Timeline, type Window } from "./timeline.ts";
+
+interface Cached {
+  window: Window;
+  cursor: Cursor;
+  group?: GroupPayload;
+}
+
+export class Conversation {
+  readonly group = signal<GroupPayload | undefined>(undefined);
+  readonly timeline: Timeline;
+  readonly receipts: Receipts;
+  /** The user is no member, or there is no such conversation. */
+  readonly gone = signal(false);
+  /** The first message that was unread when the user came in. */
+  readonly firstUnread = signal<number | undefined>(undefined);
+  readonly role = computed(
+    () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
+  );
+  readonly moderates = computed(
+    () => this.role.value !== "member" && this.group.value?.kind !== "direct",
+  );
+  readonly mayPost = computed(
+    () => this.group.value?.post_policy !== "admins" || this.moderates.value,
+  );
+
+  private openThread?: Timeline;
+  /** Every change up to here is in the window. */
+  private cursor?: Cursor;
+  /** Quoted and pinned messages from outside the window. */
+  private readonly quoted = signal<Message[]>([]);
+  private readonly asked = new Set<number>();
+  private groupReads = 0;
+  private readonly saveSoon = coalesce(300, () => this.save());
+  private readonly readGroupSoon = coalesce(150, () => inBackground(this.readGroup()));
+
+  constructor(readonly id: string) {
+    this.timeline = new Timeline((page) => this.history(page), me);
+    this.receipts = new Receipts(id);
+    this.timeline.window.subscribe(this.saveSoon);
+  }
+
+  /** The user comes in: to where they were, else to the first unread message, else to the end. */
+  async enter(): Promise<void> {
+    this.readGroupSoon();
+    inBackground(this.receipts.refresh());
+    if (!this.cursor) await this.restore();
+    if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
+    const row = inbox.row(this.id);
+    this.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
+    const target = { seq: this.timeline.position ?? this.firstUnread.value };
+    await (this.cursor ? this.timeline.jump(target) : this.reload(target));
+  }
+
+  /** Reads what no `sync` brings, and what failed while the page was offline. */
+  refresh(): void {
+    this.readGroupSoon();
+    this.asked.clear();
+    inBackground(this.receipts.refresh());
+    if (!this.cursor) inBackground(this.enter());
+    if (this.openThread && !this.openThread.window.value) inBackground(this.openThread.load());
+  }
+
+  follow(): void {
+    if (this.cursor) tabs.call("follow", this.id, this.cursor);
+  }
+
+  thread(seq: number): Timeline {
+    if (this.openThread?.thread !== seq) {
+      const path = { id: this.id, seq };
+      const read = (query: Page) =>
+        http.get("/v1/conversations/{id}/threads/{seq}/messages", { path, query });
+      this.openThread = new Timeline(read, me, seq);
+      inBackground(this.openThread.load());
+    }
+    return this.openThread;
+  }
+
+  /** Any message. One outside the window is read, and the asking view then renders again. */
+  message(seq: number): Message | undefined {
+    const found =
+      this.timeline.find(seq) ?? this.quoted.value.find((message) => message.seq === seq);
+    if (!found && !this.asked.has(seq)) inBackground(this.readQuoted(seq));
+    return found;
+  }
+
+  apply(event: ClientEvent): void {
+    switch (event.type) {
+      case "message":
+      case "edited":
+      case "deleted":
+      case "reaction":
+      case "updated":
+        this.change(event);
+        break;
+      case "receipt":
+        this.receipts.apply(event.payload);
+        break;
+      case "outdated":
+        this.startOver({ seq: this.timeline.position });
+        break;
+      case "rewound":
+        this.startOver();
+        break;
+      case "joined":
+        if (this.gone.value) this.startOver();
+        break;
+      case "left":
+        this.gone.value = true;
+    }
+  }
+
+  private change(change: Change): void {
+    const { type, payload } = change;
+    if (type === "updated" || (type === "deleted" && payload.pins)) this.readGroupSoon();
+    this.openThread?.apply(change);
+    const ver = this.cursor?.ver ?? 0;
+    if (payload.ver <= ver) return;
+    // The cursor never passes a hole: a live change may come before the ones that `follow` asked for.
+    if (this.cursor && payload.ver === ver + 1) {
+      const place = type === "message" ? payload : this.cursor;
+      this.cursor = { seq: place.seq, epoch: place.epoch, ver: payload.ver };
+    }
+    this.timeline.apply(change);
+    this.quoted.value = this.quoted.value.map((message) => amend(message, change, me));
+  }
+
+  private startOver(target: Target = {}): void {
+    this.cursor = undefined;
+    this.gone.value = false;
+    this.quoted.value = [];
+    this.timeline.forgetChanges();
+    this.openThread?.forgetChanges();
+    this.readGroupSoon();
+    inBackground(
+      Promise.all([cache.delete(this.id), this.reload(target), this.openThread?.load()]),
+    );
+  }
+
+  private async reload(target: Target): Promise<void> {
+    const { head_seq: seq, ver, messages } = await this.timeline.load(target);
+    this.cursor = { seq, ver, epoch: messages.find((message) => message.seq === seq)?.epoch };
+    this.follow();
+  }
+
+  private async restore(): Promise<void> {
+    const cached = await cache.read<Cached>(this.id);
+    if (!cached || this.cursor) return;
+    // Far behind, one page costs less than all that was missed.
+    if ((inbox.row(this.id)?.head_seq ?? 0) > cached.cursor.seq + MESSAGES_MAX) return;
+    this.cursor = cached.cursor;
+    batch(() => {
+      this.group.value ??= cached.group;
+      this.timeline.show(cached.window, cached.cursor.ver ?? 0);
+    });
+    this.follow();
+  }
+
+  private save(): void {
+    const window = this.timeline.window.value;
+    if (!window || window.hasNewer || !this.cursor || this.gone.value) return;
+    cache.write(this.id, { window, cursor: this.cursor, group: this.group.value } satisfies Cached);
+  }
+
+  private history(query: Page) {
+    return http.get("/v1/conversations/{id}/messages", { path: { id: this.id }, query });
+  }
+
+  private async readQuoted(seq: number): Promise<void> {
+    this.asked.add(seq);
+    const [message] = (await this.history({ after: seq - 1, limit: 1 })).messages;
+    if (message?.seq !== seq) return;
+    this.asked.delete(seq);
+    this.quoted.value = [...this.quoted.value, message].slice(-2 * PAGE);
+  }
+
+  private async readGroup(): Promise<void> {
+    const read = ++this.groupReads;
+    const seen = this.cursor?.seq ?? 0;
+    try {
+      const group = await wholeGroup(this.id);
+      if (read !== this.groupReads) return;
+      this.group.value = group;
+      inbox.adopt(group);
+      this.saveSoon();
+      // The user is back in, or the mesh has less than the cache.
+      if (this.gone.value || group.head_seq < seen) this.startOver();
+    } catch (error) {
+      if (!(error instanceof HearthError && ["not_a_member", "not_found"].includes(error.code)))
+        throw error;
+      if (read === this.groupReads) this.gone.value = true;
+    }
+  }
+}
+
+async function wholeGroup(id: string, members_after?: string): Promise<GroupPayload> {
+  const group = await http.get("/v1/groups/{id}", { path: { id }, query: { members_after } });
+  if (group.members_next) group.members.push(...(await wholeGroup(id, group.members_next)).members);
+  return group;
+}
+
+const OPENED_MAX = 5;
+
+/** The conversations in memory, the one used last at the end. The others rest in the cache. */
+export const opened = new Map<string, Conversation>();
+
+export function open(id: string): Conversation {
+  const conversation = opened.get(id) ?? new Conversation(id);
+  opened.delete(id);
+  opened.set(id, conversation);
+  for (const old of [...opened.keys()].slice(0, -OPENED_MAX)) opened.delete(old);
+  return conversation;
+}

@@ -1,0 +1,109 @@
+// What the user is writing in one conversation or thread. It leaves only when the outbox has it.
+
+import type { MessagePayload as Message, Operation } from "@hearth/client";
+import { type Signal, signal } from "@preact/signals";
+import { scoped, tabs } from "../connection/session.ts";
+import { recall, remember } from "../storage/local.ts";
+import { mentionsIn } from "../text/mentions.ts";
+import { enqueue } from "./outbox.ts";
+import { coalesce } from "./schedule.ts";
+
+interface Content {
+  text: string;
+  replyTo?: number;
+  /** The message that is being edited, and the draft that waits behind the edit. */
+  editing?: { seq: number; meta?: unknown; before: Content };
+}
+
+const keyOf = (conversation: string, thread = 0) => scoped(`draft/${conversation}/${thread}`);
+
+export function savedText(conversation: string): string | undefined {
+  return recall<Content>(keyOf(conversation))?.text;
+}
+
+export class Draft {
+  readonly content: Signal<Content>;
+  /** The start of the text that is on its way to the outbox. The user may type on behind it. */
+  private submitted = "";
+  private unsaved = false;
+  private readonly saveSoon = coalesce(300, () => this.save());
+
+  constructor(
+    private readonly conversation: string,
+    private readonly thread?: number,
+  ) {
+    this.content = signal(recall<Content>(keyOf(conversation, thread)) ?? { text: "" });
+  }
+
+  type(text: string): void {
+    this.set({ ...this.content.value, text });
+    if (!this.content.value.editing) tabs.call("typing", this.conversation, text !== "");
+  }
+
+  reply(replyTo: number | undefined): void {
+    this.set({ ...this.behindEdit(), replyTo });
+  }
+
+  edit({ seq, body, meta }: Pick<Message, "seq" | "body" | "meta">): void {
+    this.set({ text: body, editing: { seq, meta, before: this.behindEdit() } });
+  }
+
+  /** Ends the edit or the reply. */
+  cancel(): void {
+    const { editing, text } = this.content.value;
+    this.set(editing?.before ?? { text });
+  }
+
+  /** `users` are those whom the text may mention. */
+  async submit(users: string[]): Promise<void> {
+    const { text, editing } = this.content.value;
+    const taken = without(this.submitted, text);
+    if (!taken.trim()) return;
+    this.submitted = text;
+    try {
+      await enqueue(this.operation(taken.trimEnd(), users));
+      this.set(editing?.before ?? { text: without(taken, this.content.value.text) });
+      this.save();
+    } finally {
+      this.submitted = without(taken, this.submitted);
+    }
+  }
+
+  /** Synchronous, so it works while the page closes. An untouched draft overwrites no other tab's. */
+  save(): void {
+    const content = this.content.peek();
+    if (this.unsaved)
+      remember(
+        keyOf(this.conversation, this.thread),
+        content.text || content.editing ? content : undefined,
+      );
+    this.unsaved = false;
+  }
+
+  private operation(body: string, users: string[]): Operation {
+    const { conversation, thread } = this;
+    const { editing, replyTo } = this.content.value;
+    const said = { body, mentions: mentionsIn(body, users) };
+    return editing
+      ? {
+          conversation,
+          type: "message.edit",
+          payload: { ...said, seq: editing.seq, meta: editing.meta },
+        }
+      : { conversation, type: "message.send", payload: { ...said, thread, reply_to: replyTo } };
+  }
+
+  private behindEdit(): Content {
+    return this.content.value.editing?.before ?? this.content.value;
+  }
+
+  private set(content: Content): void {
+    this.content.value = content;
+    this.unsaved = true;
+    this.saveSoon();
+  }
+}
+
+function without(prefix: string, text: string): string {
+  return text.startsWith(prefix) ? text.slice(prefix.length) : text;
+}

@@ -1,0 +1,194 @@
+// The user's conversations: from the cache, then from the edge, then kept current by events.
+
+import type {
+  ClientEvent,
+  GroupPayload,
+  InboxEntry,
+  JoinedPayload,
+  MessagePayload,
+  PatchConversationSettings,
+} from "@hearth/client";
+import { computed, signal } from "@preact/signals";
+import { cache, http, me, tabs } from "../connection/session.ts";
+import { nameOf } from "./people.ts";
+import { coalesce, inBackground } from "./schedule.ts";
+
+export type Row = Omit<InboxEntry, "unread">;
+
+/** The edge's inbox lags behind events. For so long, a row that an event changed wins. */
+const LAG_MS = 5_000;
+const PREVIEW_CHARS = 160;
+
+const rows = signal(new Map<string, Row>());
+const changedAt = new Map<string, number>();
+const first = Promise.withResolvers<void>();
+const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
+const refreshSoon = coalesce(500, () => inBackground(refresh()));
+
+export const firstPage = first.promise;
+
+export const sorted = computed(() =>
+  [...rows.value.values()].sort(
+    (a, b) => Number(b.settings.pinned) - Number(a.settings.pinned) || b.last_ts_ms - a.last_ts_ms,
+  ),
+);
+
+/** The number for the title and the app's icon. */
+export const badge = computed(() =>
+  sorted.value.reduce((sum, row) => {
+    if (isMuted(row) || row.settings.archived) return sum;
+    return sum + (row.settings.notify === "all" ? unread(row) : row.mentions);
+  }, 0),
+);
+
+export function row(id: string): Row | undefined {
+  return rows.value.get(id);
+}
+
+export function unread({ head_seq, read_seq }: Row): number {
+  return Math.max(0, head_seq - read_seq);
+}
+
+export function title(row: Row): string {
+  return row.counterpart ? nameOf(row.counterpart) : (row.name ?? "…");
+}
+
+export function isMuted({ settings }: Row): boolean {
+  return settings.notify === "none" || (settings.muted_until_ms ?? 0) > Date.now();
+}
+
+export async function restore(): Promise<void> {
+  rows.value = new Map([...((await cache.read<Map<string, Row>>("inbox")) ?? []), ...rows.value]);
+  rows.subscribe(saveSoon);
+}
+
+/** A small page first, for the screen. The rest follows, for the filter and the badge. */
+export async function refresh(): Promise<void> {
+  const since = Date.now() - LAG_MS;
+  const isFresh = (id: string) => (changedAt.get(id) ?? 0) > since;
+  const missing = new Set(rows.value.keys());
+  let cursor: string | undefined;
+  do {
+    const page = await http.get("/v1/inbox", { query: { cursor, limit: cursor ? 200 : 50 } });
+    const next = new Map(rows.value);
+    for (const entry of page.conversations) {
+      const id = entry.conversation_id;
+      missing.delete(id);
+      const justLeft = isFresh(id) && !next.has(id);
+      if (!justLeft) next.set(id, merge(entry, next.get(id), isFresh(id)));
+    }
+    rows.value = next;
+    first.resolve();
+    cursor = page.next ?? undefined;
+  } while (cursor);
+  for (const id of missing) if (!isFresh(id)) remove(id);
+}
+
+/** Gives a conversation its row before the edge's inbox lists it. */
+export function adopt(group: GroupPayload | JoinedPayload): void {
+  const { conversation_id, kind, name, head_seq } = group;
+  const members = "members" in group ? group.members : [];
+  const own = "joined_seq" in group ? group : members.find(({ user_id }) => user_id === me);
+  const other = kind === "direct" ? members.find(({ user_id }) => user_id !== me) : undefined;
+  const old = row(conversation_id);
+  if (!old) refreshSoon();
+  put({
+    conversation_id,
+    kind,
+    head_seq,
+    read_seq: own ? own.joined_seq - 1 : head_seq,
+    mentions: 0,
+    last_ts_ms: Date.now(),
+    settings: { muted_until_ms: null, notify: "all", archived: false, pinned: false },
+    ...old,
+    name,
+    counterpart: other?.user_id ?? old?.counterpart,
+  });
+}
+
+export function markRead(conversation: string, seq: number): void {
+  if (seq <= (row(conversation)?.read_seq ?? Infinity)) return;
+  tabs.call("read", conversation, seq);
+  // The edge tells the user's other sessions, but all tabs share this one.
+  const payload = { user_id: me, kind: "read", seq } as const;
+  tabs.post({ kind: "event", event: { type: "receipt", conversation, payload } });
+}
+
+export async function configure(id: string, body: PatchConversationSettings): Promise<void> {
+  const payload = await http.patch("/v1/conversations/{id}/settings", { path: { id }, body });
+  apply({ type: "settings", conversation: id, payload });
+}
+
+export function apply(event: ClientEvent): void {
+  if (!("conversation" in event) || !event.conversation) return;
+  const id = event.conversation;
+  const old = row(id);
+  if (event.type === "joined") {
+    adopt(event.payload);
+    if (event.payload.kind === "direct")
+      inBackground(http.get("/v1/groups/{id}", { path: { id } }).then(adopt));
+  } else if (event.type === "left") {
+    changedAt.set(id, Date.now());
+    remove(id);
+  } else if (old) {
+    const change = changeOf(old, event);
+    if (change) put({ ...old, ...change });
+  } else if (event.type === "message") refreshSoon();
+}
+
+function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
+  switch (event.type) {
+    case "message":
+      return event.payload.seq > (row.last?.seq ?? 0) ? withMessage(row, event.payload) : undefined;
+    case "edited":
+    case "deleted": {
+      const preview = event.type === "edited" ? event.payload.body.slice(0, PREVIEW_CHARS) : "";
+      return row.last?.seq === event.payload.seq ? { last: { ...row.last, preview } } : undefined;
+    }
+    case "receipt": {
+      const { user_id, kind, seq } = event.payload;
+      return user_id === me && kind === "read" ? readUpTo(row, seq) : undefined;
+    }
+    case "updated":
+      return { name: event.payload.name ?? row.name };
+    case "settings":
+      return { settings: event.payload };
+    case "rewound":
+      return { head_seq: event.seq, read_seq: Math.min(row.read_seq, event.seq), last: undefined };
+  }
+}
+
+function withMessage(row: Row, { seq, sender, ts_ms, body, mentions }: MessagePayload): Row {
+  const next = {
+    ...row,
+    head_seq: Math.max(row.head_seq, seq),
+    last_ts_ms: ts_ms,
+    last: { seq, sender, ts_ms, preview: body.slice(0, PREVIEW_CHARS) },
+    mentions: row.mentions + (mentions?.includes(me) ? 1 : 0),
+  };
+  return readUpTo(next, sender === me ? seq : 0);
+}
+
+function readUpTo(row: Row, seq: number): Row {
+  const next = { ...row, read_seq: Math.max(row.read_seq, seq) };
+  return { ...next, mentions: Math.min(row.mentions, unread(next)) };
+}
+
+function merge(entry: InboxEntry, old: Row | undefined, oldIsFresh: boolean): Row {
+  const row = old && oldIsFresh && old.head_seq > entry.head_seq ? old : entry;
+  // `unread` leaves out what was written before the user joined.
+  const readThere = entry.head_seq - entry.unread;
+  const readHere = old && old.read_seq <= row.head_seq ? old.read_seq : 0;
+  if (readHere > readThere) tabs.call("read", row.conversation_id, readHere);
+  return readUpTo(row, Math.max(readThere, readHere));
+}
+
+function put(row: Row): void {
+  changedAt.set(row.conversation_id, Date.now());
+  rows.value = new Map(rows.value).set(row.conversation_id, row);
+}
+
+function remove(id: string): void {
+  rows.value = new Map([...rows.value].filter(([key]) => key !== id));
+  cache.delete(id);
+}

@@ -1,0 +1,97 @@
+// How the page gets attention: toasts, the screen reader's line, and the system's notifications.
+
+import type { EventOf, Failure } from "@hearth/client";
+import { signal } from "@preact/signals";
+import { me } from "../connection/session.ts";
+import { go, openId, paths } from "../route.ts";
+import { stored } from "../storage/local.ts";
+import { isolate, t } from "../text/language.ts";
+import { excerpt } from "../text/markdown.tsx";
+import * as inbox from "./inbox.ts";
+import { availability, nameOf } from "./people.ts";
+import { coalesce } from "./schedule.ts";
+
+export interface Toast {
+  text: string;
+  /** Absent from a toast that tells of an error. */
+  from?: { conversation: string; title: string; path: string };
+}
+
+const TOASTS_MAX = 3;
+const TOAST_MS = 8_000;
+
+export const toasts = signal<Toast[]>([]);
+export const announcement = signal("");
+export const systemNotifications = stored("notifications", false);
+export const visible = signal(!document.hidden);
+document.addEventListener("visibilitychange", () => {
+  visible.value = !document.hidden;
+});
+
+let unannounced = { count: 0, last: "" };
+const announceSoon = coalesce(1_000, () => {
+  const { count, last } = unannounced;
+  const line = count > 1 ? t.newMessages(count) : last;
+  // A live region says nothing when its text stays the same.
+  announcement.value = line === announcement.value ? `${line} ` : line;
+  unannounced = { count: 0, last: "" };
+});
+
+/** Runs before the inbox takes the message, whose row tells a new message from a repeated one. */
+export function notify({ conversation, payload }: EventOf<"message">): void {
+  const row = inbox.row(conversation);
+  if (!row || payload.sender === me || payload.seq <= row.head_seq) return;
+  const wanted = row.settings.notify === "all" || payload.mentions?.includes(me);
+  const quiet =
+    !wanted || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";
+  const inView = visible.value && openId() === conversation;
+  if (quiet && !inView) return;
+  const sender = nameOf(payload.sender);
+  const line = `${isolate(sender)}: ${excerpt(payload.body)}`;
+  unannounced = { count: unannounced.count + 1, last: line };
+  announceSoon();
+  if (inView) return;
+  const path = payload.thread
+    ? paths.thread(conversation, payload.thread)
+    : paths.conversation(conversation);
+  const notice = {
+    text: row.name ? line : excerpt(payload.body),
+    from: { conversation, path, title: row.name ?? sender },
+  };
+  if (visible.value) toast(notice);
+  else notifySystem(notice);
+}
+
+export function dismiss(gone: Toast): void {
+  toasts.value = toasts.value.filter((toast) => toast !== gone);
+}
+
+export function explain(error: unknown): string {
+  const { code, message } = error as Failure;
+  return (t.errors as Record<string, string>)[code] ?? message;
+}
+
+/** For what the user asked for: a failure is never silent. */
+export function attempt(work: Promise<unknown>): void {
+  work.catch((error) => toast({ text: explain(error) }));
+}
+
+function toast(next: Toast): void {
+  const others = toasts.value.filter(({ from }) => from?.conversation !== next.from?.conversation);
+  toasts.value = [...others, next].slice(-TOASTS_MAX);
+  setTimeout(() => dismiss(next), TOAST_MS);
+}
+
+function notifySystem({ text, from }: Required<Toast>): void {
+  if (!systemNotifications.value) return;
+  try {
+    // The tag makes one notification of those that several tabs show.
+    new Notification(from.title, { body: text, tag: from.conversation }).onclick = () => {
+      focus();
+      go(from.path);
+    };
+  } catch {
+    // Phones let only a service worker notify.
+    systemNotifications.value = false;
+  }
+}

@@ -1,0 +1,39 @@
+// This tab's view of the SDK's outbox, so that the timeline shows what is still on its way.
+
+import type { ClientEvent, Operation, OutboxEntry } from "@hearth/client";
+import { computed, signal } from "@preact/signals";
+import { tabs } from "../connection/session.ts";
+
+/** An ack may come before its change. The latest acked entries stay, so that nothing flickers. */
+const ACKED_MAX = 32;
+
+export const entries = signal<OutboxEntry[]>([]);
+export const waiting = computed(
+  () => entries.value.filter(({ status }) => status === "queued" || status === "sending").length,
+);
+
+let askedToPersist = false;
+
+export async function enqueue(operation: Operation): Promise<void> {
+  await tabs.enqueue(operation);
+  if (!askedToPersist) navigator.storage?.persist();
+  askedToPersist = true;
+}
+
+export function failures(id: string): OutboxEntry[] {
+  return entries.value.filter(
+    ({ conversation, status }) => conversation === id && status === "failed",
+  );
+}
+
+export function apply(event: ClientEvent): void {
+  if (event.type === "rewound") entries.value = entries.value.filter(({ ack }) => !ack);
+  if (event.type !== "outbox") return;
+  const byId = new Map(entries.value.map((entry) => [entry.id, entry])).set(
+    event.entry.id,
+    event.entry,
+  );
+  const all = [...byId.values()].filter(({ status }) => status !== "discarded");
+  const old = all.filter(({ ack }) => ack).slice(0, -ACKED_MAX);
+  entries.value = all.filter((entry) => !old.includes(entry));
+}

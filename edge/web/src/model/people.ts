@@ -1,0 +1,123 @@
+// Profiles, presence and blocks. A view just asks for a name; profiles are then read in batches.
+
+import type {
+  ClientEvent,
+  MePayload,
+  PatchMe,
+  PresenceChoice,
+  PresencePayload,
+  UserPayload,
+} from "@hearth/client";
+import { type Signal, signal } from "@preact/signals";
+import { cache, http, me, scoped, tabs } from "../connection/session.ts";
+import { recall, remember, stored } from "../storage/local.ts";
+import { coalesce, inBackground } from "./schedule.ts";
+
+const PROFILES_MAX = 2_000;
+/** No event tells of another user's new name. */
+const PROFILE_TTL_MS = 60_000;
+const BATCH = 50;
+const WATCHED_MAX = 200;
+
+export const own = signal<MePayload | undefined>(undefined);
+export const blocked = signal<string[]>([]);
+export const presence = signal(new Map<string, PresencePayload>());
+export let availability: Signal<PresenceChoice>;
+
+const profiles = signal(new Map<string, UserPayload>());
+const asked = new Set<string>();
+const wanted: string[] = [];
+const readSoon = coalesce(50, () => inBackground(readWanted()));
+const expireSoon = coalesce(PROFILE_TTL_MS, () => asked.clear());
+let watched: string[] = [];
+
+export function profile(user: string): UserPayload | undefined {
+  if (!asked.has(user) && wanted.length < PROFILES_MAX) {
+    asked.add(user);
+    wanted.push(user);
+    readSoon();
+    expireSoon();
+  }
+  return (user === me && own.value) || profiles.value.get(user);
+}
+
+export function nameOf(user: string): string {
+  return profile(user)?.display_name ?? user;
+}
+
+/** As `nameOf`, but reads nothing: for filtering long lists. */
+export function matches(user: string, query: string): boolean {
+  const name = profiles.value.get(user)?.display_name ?? "";
+  return `${user} ${name}`.toLowerCase().includes(query.toLowerCase());
+}
+
+export async function restore(): Promise<void> {
+  availability = stored<PresenceChoice>(scoped("availability"), "online");
+  availability.subscribe((choice) => tabs.call("setPresence", choice));
+  profiles.value = (await cache.read("profiles")) ?? profiles.value;
+}
+
+export async function refresh(): Promise<void> {
+  asked.clear();
+  if (recall(scoped("listed"))) own.value = await http.get("/v1/users/me");
+  // The directory lists a user from their first change on, even an empty one.
+  else await update({});
+  remember(scoped("listed"), true);
+  blocked.value = (await http.get("/v1/blocks")).user_ids;
+}
+
+export async function update(body: PatchMe): Promise<void> {
+  own.value = await http.patch("/v1/users/me", { body });
+}
+
+export async function search(query: string): Promise<string[]> {
+  const { users } = await http.get("/v1/users", { query: { query } });
+  keep(users);
+  return users.map(({ user_id }) => user_id);
+}
+
+export async function setBlocked(user: string, blocked: boolean): Promise<void> {
+  const request = { path: { user } };
+  await (blocked
+    ? http.put("/v1/blocks/{user}", request)
+    : http.delete("/v1/blocks/{user}", request));
+  apply({ type: "blocked", payload: { user_id: user, blocked } });
+}
+
+/** Watches these users, and as many earlier ones as fit. */
+export function watch(users: string[]): void {
+  const all = [...new Set([...users, ...watched])];
+  watched = all.slice(0, WATCHED_MAX);
+  if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));
+  if (watched.length > 0) tabs.call("watchPresence", watched);
+}
+
+export function apply(event: ClientEvent): void {
+  if (event.type === "me") own.value = event.payload;
+  // A new session tells anew who is there.
+  if (event.type === "connected") presence.value = new Map();
+  if (event.type === "presence")
+    presence.value = new Map(presence.value).set(event.payload.user_id, event.payload);
+  if (event.type === "blocked") {
+    const others = blocked.value.filter((user) => user !== event.payload.user_id);
+    blocked.value = event.payload.blocked ? [...others, event.payload.user_id] : others;
+  }
+}
+
+async function readWanted(): Promise<void> {
+  while (wanted.length > 0) {
+    const users = wanted.splice(0, BATCH);
+    // A list cannot hold an id with a comma.
+    const ids = users.filter((user) => !user.includes(",")).join();
+    if (ids) keep((await http.get("/v1/users", { query: { ids } })).users);
+    for (const user of users.filter((user) => user.includes(","))) {
+      keep([await http.get("/v1/users/{user}", { path: { user } })]);
+    }
+  }
+}
+
+function keep(users: UserPayload[]): void {
+  const all = [...profiles.value.values(), ...users].slice(-PROFILES_MAX);
+  profiles.value = new Map(all.map((user) => [user.user_id, user]));
+  cache.write("profiles", profiles.value);
+}

@@ -1,0 +1,35 @@
+// How far the other members of a conversation are. Each cursor only rises.
+
+import type { ReceiptKind, ReceiptPayload } from "@hearth/client";
+import { signal } from "@preact/signals";
+import { http, me } from "../connection/session.ts";
+
+export class Receipts {
+  private readonly cursors = {
+    read: signal(new Map<string, number>()),
+    delivered: signal(new Map<string, number>()),
+  };
+
+  constructor(private readonly id: string) {}
+
+  /** The members who have read, or got, the message. */
+  reached(kind: ReceiptKind, seq: number): string[] {
+    return [...this.cursors[kind].value].filter(([, at]) => at >= seq).map(([user]) => user);
+  }
+
+  apply({ user_id, kind, seq }: ReceiptPayload): void {
+    const cursors = this.cursors[kind];
+    if (user_id === me || seq <= (cursors.value.get(user_id) ?? 0)) return;
+    cursors.value = new Map(cursors.value).set(user_id, seq);
+  }
+
+  async refresh(): Promise<void> {
+    const { members } = await http.get("/v1/conversations/{id}/receipts", {
+      path: { id: this.id },
+    });
+    for (const { user_id, read_seq = 0, delivered_seq } of members) {
+      this.apply({ user_id, kind: "read", seq: read_seq });
+      this.apply({ user_id, kind: "delivered", seq: delivered_seq });
+    }
+  }
+}

@@ -1,0 +1,51 @@
+// Connects the model to the session: every event passes here, on its way to each part.
+
+import type { ClientEvent } from "@hearth/client";
+import { batch } from "@preact/signals";
+import { http, openSession, state, tabs } from "../connection/session.ts";
+import type { Account } from "../identity/account.ts";
+import { remember } from "../storage/local.ts";
+import { opened } from "./conversation.ts";
+import * as inbox from "./inbox.ts";
+import { notify } from "./notices.ts";
+import * as outbox from "./outbox.ts";
+import * as people from "./people.ts";
+import { inBackground } from "./schedule.ts";
+import * as typing from "./typing.ts";
+
+/** Resolves when the cache is read. It never waits for the network. */
+export async function start(account: Account): Promise<void> {
+  openSession(account, { event: (event) => batch(() => dispatch(event)), elected, signedOut });
+  await Promise.all([people.restore(), inbox.restore()]);
+  refresh();
+}
+
+function dispatch(event: ClientEvent): void {
+  if (event.type === "state") {
+    state.value = event.state;
+    if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
+  }
+  if (event.type === "connected") refresh();
+  if (event.type === "message") notify(event);
+  for (const part of [inbox, outbox, people, typing]) part.apply(event);
+  if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
+}
+
+function refresh(): void {
+  inBackground(inbox.refresh());
+  inBackground(people.refresh());
+  for (const conversation of opened.values()) conversation.refresh();
+}
+
+function elected(): void {
+  // The new leader tells what the store holds.
+  outbox.entries.value = [];
+  tabs.call("setPresence", people.availability.value);
+  people.watch([]);
+  for (const conversation of opened.values()) conversation.follow();
+}
+
+function signedOut(): void {
+  remember("account", undefined, "sessionStorage");
+  location.replace("/");
+}

@@ -1,0 +1,154 @@
+// A bounded window on the messages of a conversation or a thread, without holes.
+// One update changes one end only: the list needs that to keep its position.
+
+import type { HistoryResponse, MessagePayload as Message, Page } from "@hearth/client";
+import { batch, signal } from "@preact/signals";
+import { amend, type Change } from "./changes.ts";
+import { coalesce } from "./schedule.ts";
+
+export const PAGE = 100;
+export const MESSAGES_MAX = 400;
+const RECENT_MAX = 512;
+
+export interface Window {
+  messages: Message[];
+  hasOlder: boolean;
+  hasNewer: boolean;
+}
+
+/** Where the list starts: at a message, or else at its end. */
+export interface Target {
+  seq?: number;
+  focus?: boolean;
+}
+
+export class Timeline {
+  readonly window = signal<Window | undefined>(undefined);
+  /** Each jump has a new `key`, and gets a new list. */
+  readonly target = signal<Target & { key: number }>({ key: 0 });
+  readonly loading = signal(false);
+  /** The highest `ver` that the window shows. */
+  ver = 0;
+  /** The message at the top of the view, unless the reader is at the end. */
+  position?: number;
+  /** A change can overtake a page that is on its way. Such a page gets it from here. */
+  private recent: Change[] = [];
+  private jumps = 0;
+  private readonly trimSoon = coalesce(250, () => this.trim());
+
+  constructor(
+    private readonly read: (page: Page) => Promise<HistoryResponse>,
+    private readonly me: string,
+    /** The message that started the thread, if this is one. */
+    readonly thread?: number,
+  ) {}
+
+  find(seq: number): Message | undefined {
+    return this.window.value?.messages.find((message) => message.seq === seq);
+  }
+
+  apply(change: Change): void {
+    this.recent.push(change);
+    if (this.recent.length > RECENT_MAX) this.recent.shift();
+    this.ver = Math.max(this.ver, change.payload.ver);
+    if (this.window.value) this.window.value = this.changed(this.window.value, change);
+    this.trimSoon();
+  }
+
+  /** Goes to a message or to the end, and reads a page only if it must. */
+  async jump(target: Target = {}): Promise<void> {
+    const window = this.window.value;
+    const first = window?.hasOlder ? window.messages[0]?.seq : undefined;
+    const here = target.seq
+      ? target.seq !== first && this.find(target.seq)
+      : window?.hasNewer === false;
+    if (here) this.aim(target);
+    else await this.load(target);
+  }
+
+  /** Replaces the window by the page around the target. */
+  async load(target: Target = {}): Promise<HistoryResponse> {
+    const jump = ++this.jumps;
+    const after = target.seq && Math.max(0, target.seq - PAGE / 2);
+    const page = await this.read({ after, limit: PAGE });
+    if (jump !== this.jumps) return page;
+    const hasOlder = after === undefined ? page.has_more : after >= (this.thread ?? 1);
+    batch(() => {
+      this.show(
+        { messages: page.messages, hasOlder, hasNewer: after !== undefined && page.has_more },
+        page.ver,
+      );
+      this.aim(target);
+    });
+    return page;
+  }
+
+  async extend(end: "older" | "newer"): Promise<void> {
+    const older = end === "older";
+    const bound = () => this.window.value?.messages.at(older ? 0 : -1)?.seq;
+    if (this.loading.value || !this.window.value?.[older ? "hasOlder" : "hasNewer"]) return;
+    this.loading.value = true;
+    try {
+      const seq = bound();
+      const { messages, has_more, ver } = await this.read({
+        [older ? "before" : "after"]: seq,
+        limit: PAGE,
+      });
+      const old = this.window.value;
+      if (seq !== bound()) return;
+      if (older)
+        this.show({ ...old, messages: [...messages, ...old.messages], hasOlder: has_more }, ver);
+      else this.show({ ...old, messages: [...old.messages, ...messages], hasNewer: has_more }, ver);
+    } finally {
+      this.loading.value = false;
+    }
+  }
+
+  /** Shows a window that was read at `ver`, with all that has changed since. */
+  show(window: Window, ver: number): void {
+    this.ver = Math.max(this.ver, ver);
+    this.window.value = this.recent
+      .filter(({ payload }) => payload.ver > ver)
+      .reduce((window, change) => this.changed(window, change), window);
+    this.trimSoon();
+  }
+
+  /** After a lost region, the same `ver` may name another change. */
+  forgetChanges(): void {
+    this.recent = [];
+    this.ver = 0;
+  }
+
+  private aim(target: Target): void {
+    this.position = target.seq;
+    this.target.value = { ...target, key: ++this.jumps };
+  }
+
+  private changed(window: Window, change: Change): Window {
+    const messages = window.messages.map((message) => amend(message, change, this.me));
+    if (change.type === "message" && !window.hasNewer) {
+      const { seq, thread } = change.payload;
+      const last = messages.at(-1)?.seq ?? 0;
+      if (this.thread ? thread === this.thread && seq > last : seq === last + 1)
+        messages.push(change.payload);
+      else if (!this.thread && seq > last) return { ...window, messages, hasNewer: true };
+    }
+    return { ...window, messages };
+  }
+
+  /** Drops messages at the end that is farther from the reader. */
+  private trim(): void {
+    const window = this.window.value;
+    if (!window || window.messages.length <= MESSAGES_MAX) return;
+    const { messages } = window;
+    const reader = messages.findLastIndex(({ seq }) => seq <= (this.position ?? Infinity));
+    if (reader < messages.length / 2) {
+      const kept = messages.slice(0, Math.max(MESSAGES_MAX, reader + PAGE));
+      this.window.value = { ...window, messages: kept, hasNewer: true };
+    } else {
+      const kept = messages.slice(Math.min(messages.length - MESSAGES_MAX, reader - PAGE));
+      this.window.value = { ...window, messages: kept, hasOlder: true };
+    }
+    this.trimSoon();
+  }
+}

@@ -1,0 +1,33 @@
+// Who writes where. An entry ends by itself, so the list stays short.
+
+import type { ClientEvent } from "@hearth/client";
+import { signal } from "@preact/signals";
+import { me } from "../connection/session.ts";
+
+const entries = signal<{ conversation: string; user: string }[]>([]);
+
+export function typists(id: string): string[] {
+  return entries.value
+    .filter(({ conversation }) => conversation === id)
+    .map(({ user }) => user)
+    .sort();
+}
+
+export function apply(event: ClientEvent): void {
+  if (event.type === "message") stop(event.conversation, event.payload.sender);
+  if (event.type !== "typing" || event.payload.user_id === me) return;
+  const entry = { conversation: event.conversation, user: event.payload.user_id };
+  stop(entry.conversation, entry.user);
+  if (event.payload.state === "stop") return;
+  entries.value = [...entries.value, entry];
+  setTimeout(() => {
+    if (entries.value.includes(entry)) stop(entry.conversation, entry.user);
+  }, event.payload.expires_ms);
+}
+
+function stop(conversation: string, user: string): void {
+  const rest = entries.value.filter(
+    (entry) => entry.conversation !== conversation || entry.user !== user,
+  );
+  if (rest.length < entries.value.length) entries.value = rest;
+}

@@ -1,0 +1,50 @@
+// Routes live in the fragment, so ids and invite codes never reach a server's log.
+
+import { signal } from "@preact/signals";
+
+export type Route =
+  | { view: "home" }
+  | { view: "login"; user: string }
+  | { view: "invite"; code: string }
+  | { view: "conversation"; id: string; thread?: number; details: boolean };
+
+export const route = signal(parse(location.hash));
+addEventListener("hashchange", () => {
+  route.value = parse(location.hash);
+});
+
+export const paths = {
+  home: "#/",
+  login: (user: string) => `#/login/${encodeURIComponent(user)}`,
+  invite: (code: string) => `#/invite/${code}`,
+  conversation: (id: string) => `#/c/${id}`,
+  thread: (id: string, seq: number) => `#/c/${id}/thread/${seq}`,
+  details: (id: string) => `#/c/${id}/details`,
+};
+
+export function go(path: string, { replace = false } = {}): void {
+  history[replace ? "replaceState" : "pushState"](null, "", path);
+  route.value = parse(path);
+}
+
+export function openId(): string | undefined {
+  return route.value.view === "conversation" ? route.value.id : undefined;
+}
+
+function parse(hash: string): Route {
+  const [, view, name = "", panel, seq] = hash.split("/");
+  if (view === "login") return { view, user: decode(name) };
+  if (!/^\w+$/.test(name)) return { view: "home" };
+  if (view === "invite") return { view, code: name };
+  if (view !== "c") return { view: "home" };
+  const thread = (panel === "thread" && Number(seq)) || undefined;
+  return { view: "conversation", id: name, thread, details: panel === "details" };
+}
+
+function decode(text: string): string {
+  try {
+    return decodeURIComponent(text);
+  } catch {
+    return text;
+  }
+}

@@ -1,0 +1,48 @@
+// Keys and values in IndexedDB. A failure never throws: a read finds nothing, a write is reported.
+
+import { storageFailed } from "./local.ts";
+
+const STORE = "values";
+
+export class Database {
+  private readonly opened: Promise<IDBDatabase>;
+
+  constructor(name: string) {
+    this.opened = new Promise((resolve, reject) => {
+      const request = indexedDB.open(name);
+      request.onupgradeneeded = () => request.result.createObjectStore(STORE);
+      request.onerror = () => reject(request.error);
+      request.onsuccess = () => {
+        request.result.onversionchange = () => request.result.close();
+        resolve(request.result);
+      };
+    });
+  }
+
+  read<T>(key: string): Promise<T | undefined> {
+    return this.run("readonly", (store) => store.get(key));
+  }
+
+  async write(key: string, value: unknown): Promise<void> {
+    await this.run("readwrite", (store) => store.put(value, key));
+  }
+
+  delete(key: string): Promise<void> {
+    return this.run("readwrite", (store) => store.delete(key));
+  }
+
+  private async run<T>(mode: IDBTransactionMode, ask: (store: IDBObjectStore) => IDBRequest<T>) {
+    try {
+      const transaction = (await this.opened).transaction(STORE, mode);
+      const request = ask(transaction.objectStore(STORE));
+      await new Promise((resolve, reject) => {
+        transaction.oncomplete = resolve;
+        transaction.onabort = reject;
+      });
+      return request.result;
+    } catch {
+      storageFailed.value = true;
+      return undefined;
+    }
+  }
+}

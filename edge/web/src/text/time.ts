@@ -1,0 +1,36 @@
+// Times for people, in the page's language and the browser's regional habits.
+
+import { computed } from "@preact/signals";
+import { language } from "./language.ts";
+
+const DAY_MS = 86_400_000;
+
+const formats = computed(() => {
+  const locale = Intl.DateTimeFormat().resolvedOptions().locale;
+  const tag = locale.startsWith(language.value) ? locale : language.value;
+  return {
+    clock: new Intl.DateTimeFormat(tag, { timeStyle: "short" }),
+    date: new Intl.DateTimeFormat(tag, { month: "short", day: "numeric" }),
+    day: new Intl.DateTimeFormat(tag, { dateStyle: "full" }),
+    relative: new Intl.RelativeTimeFormat(tag, { numeric: "auto" }),
+  };
+});
+
+export function daysBetween(fromMs: number, toMs: number): number {
+  const midnight = (ms: number) => new Date(ms).setHours(0, 0, 0, 0);
+  return Math.round((midnight(toMs) - midnight(fromMs)) / DAY_MS);
+}
+
+export function clock(ms: number): string {
+  return formats.value.clock.format(ms);
+}
+
+export function day(ms: number): string {
+  const days = daysBetween(Date.now(), ms);
+  return days >= -1 ? formats.value.relative.format(days, "day") : formats.value.day.format(ms);
+}
+
+/** The time if it is today, else the date. */
+export function brief(ms: number): string {
+  return daysBetween(ms, Date.now()) === 0 ? clock(ms) : formats.value.date.format(ms);
+}

@@ -1,0 +1,42 @@
+// The frame: the inbox beside whatever the route names. A narrow window shows one of the two.
+
+import { useSignalEffect } from "@preact/signals";
+import { useEffect } from "preact/hooks";
+import { me } from "../connection/session.ts";
+import { badge } from "../model/inbox.ts";
+import { announcement } from "../model/notices.ts";
+import { nameOf } from "../model/people.ts";
+import { inBackground } from "../model/schedule.ts";
+import { route } from "../route.ts";
+import { ConnectionLine } from "./connection-line.tsx";
+import { modal } from "./controls/dialog.tsx";
+import { ConversationView } from "./conversation/view.tsx";
+import { Sidebar } from "./inbox/sidebar.tsx";
+import { onShortcut } from "./shortcuts.tsx";
+import { Toasts } from "./toasts.tsx";
+import { Invitation, Welcome } from "./welcome.tsx";
+
+export function App() {
+  useEffect(() => addEventListener("keydown", onShortcut), []);
+  useSignalEffect(() => {
+    document.title = `${badge.value ? `(${badge.value}) ` : ""}Hearth · ${nameOf(me)}`;
+    if (navigator.setAppBadge) inBackground(navigator.setAppBadge(badge.value));
+  });
+  const now = route.value;
+  return (
+    <div class="app" data-view={now.view}>
+      <Sidebar />
+      <main>
+        {now.view === "home" && <Welcome />}
+        {now.view === "invite" && <Invitation key={now.code} code={now.code} />}
+        {now.view === "conversation" && <ConversationView key={now.id} {...now} />}
+      </main>
+      <ConnectionLine />
+      {/* A modal covers the page, so it shows the toasts itself. */}
+      {modal.value ?? <Toasts />}
+      <div class="visually-hidden" aria-live="polite">
+        {announcement}
+      </div>
+    </div>
+  );
+}

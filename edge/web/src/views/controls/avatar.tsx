@@ -1,0 +1,44 @@
+// Initials on a colour that follows from the id, so everyone sees the same one.
+
+import { me } from "../../connection/session.ts";
+import type { Row } from "../../model/inbox.ts";
+import { availability, nameOf, presence } from "../../model/people.ts";
+import { t } from "../../text/language.ts";
+import { Icon } from "./icon.tsx";
+
+const HUES = [25, 55, 85, 130, 165, 205, 255, 305, 350];
+
+export function hueOf(id: string) {
+  const hash = [...id].reduce((sum, letter) => (sum * 31 + letter.charCodeAt(0)) % 65_521, 0);
+  return { "--hue": String(HUES[hash % HUES.length]) };
+}
+
+export function Avatar({ user, withPresence }: { user: string; withPresence?: boolean }) {
+  const state =
+    withPresence && (user === me ? availability.value : presence.value.get(user)?.state);
+  return (
+    <span class="avatar" style={hueOf(user)}>
+      <Initial name={nameOf(user)} />
+      {state && state !== "offline" && (
+        <span class={`dot ${state}`} role="img" aria-label={t.presence[state]} />
+      )}
+    </span>
+  );
+}
+
+export function ConversationAvatar({ row }: { row: Row }) {
+  if (row.counterpart) return <Avatar user={row.counterpart} withPresence />;
+  return (
+    <span class="avatar arch" style={hueOf(row.name ?? "")}>
+      {row.kind === "channel" ? <Icon name="channel" /> : <Initial name={row.name ?? ""} />}
+    </span>
+  );
+}
+
+function Initial({ name }: { name: string }) {
+  return (
+    <span aria-hidden="true">
+      {/[\p{L}\p{N}\p{Extended_Pictographic}]/u.exec(name)?.[0].toUpperCase()}
+    </span>
+  );
+}

@@ -1,0 +1,122 @@
+// One modal at a time, on the browser's own `<dialog>`: it traps the focus and gives it back.
+
+import { signal } from "@preact/signals";
+import type { ComponentChildren, VNode } from "preact";
+import { useLayoutEffect, useRef } from "preact/hooks";
+import { t } from "../../text/language.ts";
+import { Toasts } from "../toasts.tsx";
+import { Form } from "./form.tsx";
+import { Icon, IconButton, type IconName } from "./icon.tsx";
+
+export const modal = signal<VNode | undefined>(undefined);
+
+export function show(next: VNode): void {
+  close();
+  modal.value = next;
+}
+
+export function close(): void {
+  document.querySelector("dialog")?.close();
+  modal.value = undefined;
+}
+
+interface Props {
+  title: string;
+  /** Makes it a popup beside this element, without a heading. */
+  anchor?: Element;
+  children: ComponentChildren;
+}
+
+export function Dialog({ title, anchor, children }: Props) {
+  const ref = useRef<HTMLDialogElement>(null);
+  useLayoutEffect(() => {
+    const dialog = ref.current;
+    if (!dialog || dialog.open || !modal.peek()) return;
+    const beside = anchor?.getBoundingClientRect();
+    dialog.showModal();
+    if (beside) place(dialog, beside);
+  });
+  return (
+    <dialog
+      ref={ref}
+      class={anchor ? "popup" : "sheet"}
+      aria-label={title}
+      onCancel={close}
+      onPointerDown={({ target }) => target === ref.current && close()}
+    >
+      <div class="dialog-body">
+        {!anchor && (
+          <header>
+            <h2>{title}</h2>
+            <IconButton icon="close" label={t.close} onClick={close} />
+          </header>
+        )}
+        {children}
+      </div>
+      <Toasts />
+    </dialog>
+  );
+}
+
+function place({ style, offsetWidth, offsetHeight }: HTMLElement, anchor: DOMRect): void {
+  const gap = 6;
+  const fitsBelow = anchor.bottom + offsetHeight + 2 * gap < innerHeight;
+  style.top = `${Math.max(gap, fitsBelow ? anchor.bottom + gap : anchor.top - offsetHeight - gap)}px`;
+  style.left = `${Math.max(gap, Math.min(anchor.left, innerWidth - offsetWidth - gap))}px`;
+}
+
+export interface Action {
+  icon: IconName;
+  label: string;
+  /** Its letter on the keyboard. */
+  key?: string;
+  run(anchor: Element): void;
+}
+
+export function showMenu(title: string, anchor: Element, actions: Action[]): void {
+  const choose = (action: Action) => {
+    close();
+    action.run(anchor);
+  };
+  show(
+    <Dialog title={title} anchor={anchor}>
+      <div role="menu" aria-label={title} onKeyDown={moveFocus}>
+        {actions.map((action) => (
+          <button
+            key={action.label}
+            type="button"
+            role="menuitem"
+            class="item"
+            onClick={() => choose(action)}
+          >
+            <Icon name={action.icon} />
+            {action.label}
+          </button>
+        ))}
+      </div>
+    </Dialog>,
+  );
+}
+
+/** Arrow keys among the buttons of a list or a grid. */
+export function moveFocus(event: KeyboardEvent, columns = 1): void {
+  const right = document.dir === "rtl" ? -1 : 1;
+  const step = { ArrowDown: columns, ArrowUp: -columns, ArrowRight: right, ArrowLeft: -right }[
+    event.key
+  ];
+  if (!step) return;
+  event.preventDefault();
+  const buttons = [...(event.currentTarget as Element).querySelectorAll("button")];
+  buttons.at((buttons.indexOf(event.target as HTMLButtonElement) + step) % buttons.length)?.focus();
+}
+
+/** Asks before something that cannot be undone. */
+export function confirm(action: string, warning: string, run: () => Promise<unknown>): void {
+  show(
+    <Dialog title={action}>
+      <Form action={action} onSubmit={() => run().then(close)}>
+        <p>{warning}</p>
+      </Form>
+    </Dialog>,
+  );
+}

@@ -1,0 +1,116 @@
+// Forms that wait for their request and show its refusal, and the fields in them.
+
+import type { ComponentChildren } from "preact";
+import { useId, useState } from "preact/hooks";
+import { explain } from "../../model/notices.ts";
+
+interface FormProps {
+  /** The text of the button. */
+  action: string;
+  onSubmit(values: Record<string, string>): Promise<unknown>;
+  children?: ComponentChildren;
+}
+
+export function Form({ action, onSubmit, children }: FormProps) {
+  const [{ busy, error }, setState] = useState<{ busy?: boolean; error?: string }>({});
+  const submit = (event: SubmitEvent) => {
+    event.preventDefault();
+    if (busy) return;
+    setState({ busy: true });
+    const values = Object.fromEntries(new FormData(event.currentTarget as HTMLFormElement));
+    onSubmit(values as Record<string, string>).then(
+      () => setState({}),
+      (error) => setState({ error: explain(error) }),
+    );
+  };
+  return (
+    <form class="stack" onSubmit={submit}>
+      {children}
+      {error && (
+        <p class="error" role="alert">
+          {error}
+        </p>
+      )}
+      <button type="submit" class="button primary" aria-busy={busy}>
+        {action}
+      </button>
+    </form>
+  );
+}
+
+interface FieldProps {
+  label: string;
+  name: string;
+  initial?: string | null;
+  required?: boolean;
+  autoFocus?: boolean;
+  autocapitalize?: "none";
+}
+
+export function Field({ label, initial, ...rest }: FieldProps) {
+  return (
+    <label class="field">
+      {label}
+      <input type="text" dir="auto" autocomplete="off" defaultValue={initial ?? ""} {...rest} />
+    </label>
+  );
+}
+
+interface SelectProps<T extends string> {
+  label: string;
+  name?: string;
+  options: Record<T, string>;
+  value?: T;
+  onChange?(value: T): void;
+}
+
+export function Select<T extends string>({
+  label,
+  name,
+  options,
+  value,
+  onChange,
+}: SelectProps<T>) {
+  const id = useId();
+  return (
+    <div class="setting">
+      <label for={id}>{label}</label>
+      <select
+        id={id}
+        name={name}
+        value={value}
+        onChange={({ currentTarget }) => onChange?.(currentTarget.value as T)}
+      >
+        {Object.entries<string>(options).map(([key, text]) => (
+          <option key={key} value={key}>
+            {text}
+          </option>
+        ))}
+      </select>
+    </div>
+  );
+}
+
+/** It moves only when `on` does, so it never shows a setting that the edge has refused. */
+export function Switch({
+  label,
+  on,
+  onChange,
+}: {
+  label: string;
+  on: boolean;
+  onChange(on: boolean): void;
+}) {
+  return (
+    <button
+      type="button"
+      class="setting"
+      role="switch"
+      aria-checked={on}
+      onClick={() => onChange(!on)}
+    >
+      {label}
+      <span class="switch" />
+    </button>
+  );
+}

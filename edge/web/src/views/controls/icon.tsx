@@ -1,0 +1,63 @@
+// Line icons on a grid of 24, and the button that shows one.
+
+import type { ComponentProps } from "preact";
+
+const RING = "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18";
+
+const PATHS = {
+  archive: "M3 5h18v4H3zM5 9v10h14V9M10 13h4",
+  back: "m14 5-7 7 7 7",
+  block: `${RING}M6 6l12 12`,
+  channel: "M4 10v4h4l9 5V5l-9 5zM8 14v5M20.5 10v4",
+  check: "m5 13 4 4L19 7",
+  checks: "m2 13 4 4L16 7M12 17 22 7",
+  clock: `${RING}M12 8v4l3 2`,
+  close: "M6 6l12 12M18 6 6 18",
+  copy: "M9 9h11v11H9zM15 5V4H4v11h1",
+  down: "M12 5v14m-6-6 6 6 6-6",
+  edit: "m4 20 1-5L16 4l4 4L9 19zM13 7l4 4",
+  external: "M7 17 17 7M9 7h8v8",
+  group: "M9 5a3 3 0 1 0 0 6 3 3 0 0 0 0-6M3 20c0-7 12-7 12 0M16 5a3 3 0 0 1 0 6M18 15c2 1 3 2 3 5",
+  info: `${RING}M12 11v5M12 8v.01`,
+  keyboard: "M3 6h18v12H3zM7 10h.01M12 10h.01M17 10h.01M8 14h8",
+  leave: "M10 4H5v16h5M10 12h10m-4-4 4 4-4 4",
+  link: "m9 15 6-6M11 6l1-1a5 5 0 0 1 7 7l-1 1M13 18l-1 1a5 5 0 0 1-7-7l1-1",
+  more: "M5 11.5v1h1v-1zM11.5 11.5v1h1v-1zM18 11.5v1h1v-1z",
+  mute: "M6 10v4l-2 3h12M18 13v-3a6 6 0 0 0-9-5M10 21h4M3 3l18 18",
+  pin: "M8 4h8M9 4v6l-3 5h12l-3-5V4M12 15v6",
+  plus: "M12 5v14M5 12h14",
+  reply: "m9 5-5 5 5 5M4 10h9c5 0 7 3 7 9",
+  send: "M12 19V5m-6 6 6-6 6 6",
+  settings:
+    "M4 7h9m4 0h3M4 17h3m4 0h9M15 5a2 2 0 1 0 0 4 2 2 0 0 0 0-4M9 15a2 2 0 1 0 0 4 2 2 0 0 0 0-4",
+  smile: `${RING}M9 10v.01M15 10v.01M8.5 14c2 3 5 3 7 0`,
+  thread: "M6 4h12a2 2 0 0 1 2 2v9a2 2 0 0 1-2 2H9l-5 4V6a2 2 0 0 1 2-2M8 9h8M8 12.5h5",
+  trash: "M4 7h16M9 7V4h6v3M6 7l1 13h10l1-13",
+};
+
+export type IconName = keyof typeof PATHS;
+
+export function Icon({ name, label }: { name: IconName; label?: string }) {
+  return (
+    <svg
+      class="icon"
+      data-icon={name}
+      viewBox="0 0 24 24"
+      role="img"
+      aria-label={label}
+      aria-hidden={!label}
+    >
+      <path d={PATHS[name]} />
+    </svg>
+  );
+}
+
+type Props = { icon: IconName; label: string } & ComponentProps<"button">;
+
+export function IconButton({ icon, label, class: kind = "", ...rest }: Props) {
+  return (
+    <button type="button" class={`icon-button ${kind}`} aria-label={label} title={label} {...rest}>
+      <Icon name={icon} />
+    </button>
+  );
+}

@@ -1,0 +1,167 @@
+// The field that the user writes in: a new message, a reply or an edit, with completion of mentions.
+
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { me } from "../../connection/session.ts";
+import { attempt } from "../../model/notices.ts";
+import { matches } from "../../model/people.ts";
+import { inBackground } from "../../model/schedule.ts";
+import { t } from "../../text/language.ts";
+import { mentionAt } from "../../text/mentions.ts";
+import { IconButton } from "../controls/icon.tsx";
+import { useSuggestions } from "../controls/suggestions.tsx";
+import { pickEmoji } from "../dialogs/emoji.tsx";
+import { Quote } from "../message/quote.tsx";
+import type { Place } from "./pane.tsx";
+
+/** The protocol's limit. */
+const BODY_BYTES_MAX = 16_384;
+const SUGGESTIONS_MAX = 6;
+/** On a touch screen, Enter makes a new line, and the keyboard opens only when asked for. */
+const touch = matchMedia("(pointer: coarse)");
+
+export function Composer({ place }: { place: Place }) {
+  const { draft, timeline } = place;
+  const { text, replyTo, editing } = draft.content.value;
+  const field = useField(text, editing?.seq ?? replyTo);
+  const [mention, setMention] = useState<string>();
+  const tooLong = new TextEncoder().encode(text).length > BODY_BYTES_MAX;
+
+  const onInput = ({ value, selectionStart }: HTMLTextAreaElement) => {
+    draft.type(value);
+    setMention(mentionAt(value, selectionStart));
+  };
+  const insert = (inserted: string, replaced = 0) => {
+    const area = field.current;
+    if (!area) return;
+    area.setRangeText(inserted, area.selectionStart - replaced, area.selectionEnd, "end");
+    area.focus();
+    onInput(area);
+  };
+  const users =
+    mention === undefined ? [] : mentionable(place).filter((user) => matches(user, mention));
+  const suggestions = useSuggestions(users.slice(0, SUGGESTIONS_MAX), (user) =>
+    insert(`${user} `, mention?.length),
+  );
+  const endMention = () => setMention(undefined);
+  const send = () => {
+    if (!tooLong) submit(place);
+    endMention();
+    field.current?.focus();
+  };
+
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (
+      event.isComposing ||
+      event.altKey ||
+      event.shiftKey ||
+      suggestions.onKey(event, ["Enter", "Tab"])
+    )
+      return;
+    if (/^(Arrow|Home|End)/.test(event.key)) endMention();
+    if (event.key === "Enter" && !touch.matches) send();
+    else if (event.key === "Escape" && users.length > 0) endMention();
+    else if (event.key === "Escape" && (editing || replyTo)) draft.cancel();
+    else if (event.key === "ArrowUp" && !text) editLast(place);
+    else return;
+    event.preventDefault();
+  };
+
+  const label = timeline.thread ? t.replyInThread : t.writeMessage;
+  return (
+    <div class="composer">
+      {suggestions.list}
+      <Subject place={place} />
+      {tooLong && (
+        <p class="error" role="alert">
+          {t.errors.too_large}
+        </p>
+      )}
+      <div class="composer-row">
+        <textarea
+          ref={field}
+          rows={1}
+          dir={text ? "auto" : undefined}
+          aria-label={label}
+          placeholder={label}
+          value={text}
+          onInput={({ currentTarget }) => onInput(currentTarget)}
+          onKeyDown={onKeyDown}
+          onClick={endMention}
+          onBlur={endMention}
+          {...suggestions.aria}
+        />
+        <IconButton
+          icon="smile"
+          label={t.emoji}
+          onClick={({ currentTarget }) => pickEmoji(currentTarget, insert)}
+        />
+        <IconButton
+          icon={editing ? "check" : "send"}
+          class="primary"
+          label={editing ? t.save : t.send}
+          disabled={tooLong || !text.trim()}
+          onClick={send}
+        />
+      </div>
+    </div>
+  );
+}
+
+/** The message that is being edited or answered. */
+function Subject({ place: { conversation, timeline, draft } }: { place: Place }) {
+  const { replyTo, editing } = draft.content.value;
+  const seq = editing?.seq ?? replyTo;
+  if (!seq) return null;
+  return (
+    <div class="subject">
+      <span class="hint">{editing ? t.editing : t.replyingTo}</span>
+      <Quote
+        conversation={conversation}
+        seq={seq}
+        onClick={() => attempt(timeline.jump({ seq }))}
+      />
+      <IconButton icon="close" label={t.cancel} onClick={() => draft.cancel()} />
+    </div>
+  );
+}
+
+/** The field grows with its text, and takes the focus for each new subject. */
+function useField(text: string, subject?: number) {
+  const field = useRef<HTMLTextAreaElement>(null);
+  useLayoutEffect(() => {
+    if (subject || !touch.matches) field.current?.focus();
+  }, [subject]);
+  useLayoutEffect(() => {
+    if (!field.current || CSS.supports("field-sizing", "content")) return;
+    field.current.style.height = "auto";
+    field.current.style.height = `${field.current.scrollHeight}px`;
+  }, [text]);
+  return field;
+}
+
+function submit(place: Place): void {
+  const { conversation, timeline, draft } = place;
+  const { text, editing } = draft.content.value;
+  attempt(draft.submit(mentionable(place)));
+  if (editing || !text.trim()) return;
+  conversation.firstUnread.value = undefined;
+  if (timeline.position) inBackground(timeline.jump());
+}
+
+/** The latest speakers come first. A channel shows no members, so there they are all. */
+function mentionable({ conversation, timeline }: Place): string[] {
+  const speakers =
+    timeline.window
+      .peek()
+      ?.messages.map(({ sender }) => sender)
+      .reverse() ?? [];
+  const members = conversation.group.value?.members.map(({ user_id }) => user_id) ?? [];
+  return [...new Set([...speakers, ...members])].filter((user) => user !== me);
+}
+
+function editLast({ timeline, draft }: Place): void {
+  const message = timeline.window.value?.messages.findLast(
+    ({ sender, deleted, thread }) => sender === me && !deleted && thread === timeline.thread,
+  );
+  if (message) draft.edit(message);
+}

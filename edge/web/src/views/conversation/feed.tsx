@@ -1,0 +1,98 @@
+// The virtual list of messages. It is a `feed` with one tab stop, and never a live region:
+// rows come and go as the user scrolls, and a screen reader would read them out.
+
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { Virtualizer } from "virtua";
+import * as inbox from "../../model/inbox.ts";
+import { attempt } from "../../model/notices.ts";
+import type { Row } from "../../model/rows.ts";
+import { t } from "../../text/language.ts";
+import { Icon } from "../controls/icon.tsx";
+import { MessageRow } from "../message/row.tsx";
+import type { Place } from "./pane.tsx";
+import { useScroll } from "./scroll.ts";
+
+const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
+
+export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
+  const { timeline } = place;
+  const { viewport, list, shift, away, onScroll, onResize, reveal } = useScroll(place, rows);
+  const target = timeline.target.value;
+  const [currentKey, setCurrentKey] = useState(() =>
+    target.focus ? rows.find(({ message }) => message.seq === target.seq)?.key : undefined,
+  );
+  const found = rows.findIndex(({ key }) => key === currentKey);
+  const current = found < 0 ? rows.length - 1 : found;
+
+  // A new row is hidden until the list has measured it, and takes no focus before.
+  const wantsFocus = useRef(Boolean(target.focus));
+  const focusCurrent = () => {
+    if (!wantsFocus.current) return;
+    const article = viewport.current?.querySelector<HTMLElement>("article[tabindex='0']");
+    article?.focus({ preventScroll: true });
+    wantsFocus.current = article !== document.activeElement;
+    if (viewport.current) requestAnimationFrame(focusCurrent);
+  };
+  useLayoutEffect(focusCurrent, [currentKey]);
+
+  const onKeyDown = (event: KeyboardEvent) => {
+    if (event.altKey) return;
+    const step = STEPS[event.key];
+    if (step && rows[current + step]) {
+      wantsFocus.current = true;
+      setCurrentKey(rows[current + step]?.key);
+      reveal(current + step);
+    } else if (event.key === "Home")
+      attempt(timeline.jump({ seq: timeline.thread ?? 1, focus: true }));
+    else if (event.key === "End") attempt(timeline.jump({ focus: true }));
+    else return;
+    event.preventDefault();
+  };
+
+  return (
+    <div class="timeline">
+      <div
+        ref={viewport}
+        class="feed"
+        role="feed"
+        aria-label={timeline.thread ? t.thread : t.messages}
+        aria-busy={timeline.loading}
+        onKeyDown={onKeyDown}
+      >
+        <Virtualizer
+          ref={list}
+          data={rows}
+          shift={shift}
+          bufferSize={400}
+          keepMounted={[current]}
+          onScroll={onScroll}
+          onResize={onResize}
+        >
+          {({ key, ...row }: Row, index: number) => (
+            <MessageRow
+              key={key}
+              rowKey={key}
+              {...row}
+              place={place}
+              current={index === current}
+              last={index === rows.length - 1}
+              onFocus={setCurrentKey}
+            />
+          )}
+        </Virtualizer>
+      </div>
+      {away && <ToLatest place={place} />}
+    </div>
+  );
+}
+
+function ToLatest({ place: { conversation, timeline } }: { place: Place }) {
+  const row = inbox.row(conversation.id);
+  const unread = row && !timeline.thread ? inbox.unread(row) : 0;
+  return (
+    <button type="button" class="chip to-latest" onClick={() => attempt(timeline.jump())}>
+      <Icon name="down" />
+      {unread > 0 ? t.newMessages(unread) : t.toLatest}
+    </button>
+  );
+}

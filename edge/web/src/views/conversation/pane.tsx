@@ -1,0 +1,154 @@
+// Messages above, the composer below: the same for a conversation and for a thread.
+
+import type { OutboxEntry } from "@hearth/client";
+import { useLayoutEffect, useMemo } from "preact/hooks";
+import { me, state, tabs } from "../../connection/session.ts";
+import type { Conversation } from "../../model/conversation.ts";
+import { Draft } from "../../model/draft.ts";
+import * as inbox from "../../model/inbox.ts";
+import { attempt, explain } from "../../model/notices.ts";
+import { entries, failures } from "../../model/outbox.ts";
+import { blocked, nameOf, presence, setBlocked } from "../../model/people.ts";
+import { rowsOf } from "../../model/rows.ts";
+import type { Timeline } from "../../model/timeline.ts";
+import { typists } from "../../model/typing.ts";
+import { route } from "../../route.ts";
+import { isolate, t } from "../../text/language.ts";
+import { excerpt } from "../../text/markdown.tsx";
+import { Fireplace } from "../fireplace.tsx";
+import { OtherRegions } from "../welcome.tsx";
+import { Composer } from "./composer.tsx";
+import { Feed } from "./feed.tsx";
+
+/** What all parts of one pane work on. */
+export interface Place {
+  conversation: Conversation;
+  timeline: Timeline;
+  draft: Draft;
+}
+
+export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
+  const place = useMemo(
+    () => ({ conversation, timeline, draft: new Draft(conversation.id, timeline.thread) }),
+    [conversation, timeline],
+  );
+  useLayoutEffect(() => {
+    const save = () => place.draft.save();
+    // On a change of route, before the inbox renders the draft's preview.
+    const unsubscribe = route.subscribe(save);
+    addEventListener("pagehide", save);
+    return () => {
+      unsubscribe();
+      removeEventListener("pagehide", save);
+    };
+  }, [place]);
+  return (
+    <>
+      <Messages place={place} />
+      <Footer place={place} />
+    </>
+  );
+}
+
+export function typingLine(id: string): string {
+  const [first, second] = typists(id);
+  if (second) return t.severalTyping;
+  return first ? t.typing(isolate(nameOf(first))) : "";
+}
+
+function Messages({ place }: { place: Place }) {
+  const { conversation, timeline } = place;
+  const rows = rowsOf(
+    timeline,
+    entries.value.filter((entry) => entry.conversation === conversation.id),
+    me,
+  );
+  if (rows.length > 0) return <Feed key={timeline.target.value.key} place={place} rows={rows} />;
+  if (!timeline.window.value)
+    return <p class="empty hint">{state.value.phase === "offline" ? t.notCached : t.loading}</p>;
+  const other = inbox.row(conversation.id)?.counterpart;
+  return (
+    <div class="empty">
+      <Fireplace />
+      <p class="lead">{conversation.mayPost.value ? t.firstWord : t.noMessages}</p>
+      {other && presence.value.get(other)?.state !== "online" && <OtherRegions user={other} />}
+    </div>
+  );
+}
+
+function Footer({ place }: { place: Place }) {
+  const {
+    conversation: { id, mayPost },
+    timeline: { thread },
+  } = place;
+  const other = inbox.row(id)?.counterpart;
+  const failed = failures(id).filter((entry) => !thread || threadOf(entry) === thread);
+  const composer = mayPost.value ? <Composer place={place} /> : <p class="note">{t.adminsOnly}</p>;
+  return (
+    <footer>
+      <div class="failures">
+        {failed.map((entry) => (
+          <Failure key={entry.id} place={place} entry={entry} />
+        ))}
+      </div>
+      <p class="typing hint clip">{!thread && typingLine(id)}</p>
+      {other && blocked.value.includes(other) ? (
+        <p class="note">
+          {t.youBlocked}
+          <button type="button" class="chip" onClick={() => attempt(setBlocked(other, false))}>
+            {t.unblock}
+          </button>
+        </p>
+      ) : (
+        composer
+      )}
+    </footer>
+  );
+}
+
+/** A refused operation stays above the composer, where it cannot scroll out of sight. */
+function Failure({
+  place: { draft, timeline, conversation },
+  entry,
+}: {
+  place: Place;
+  entry: OutboxEntry;
+}) {
+  const body = "body" in entry.payload ? entry.payload.body : "";
+  const editable = body && conversation.mayPost.value && threadOf(entry) === timeline.thread;
+  const discard = () => tabs.call("discard", entry.id);
+  const edit = () => {
+    if (entry.type === "message.edit") draft.edit(entry.payload);
+    if (entry.type === "message.send") {
+      draft.reply(entry.payload.reply_to);
+      draft.type(`${body}\n${draft.content.value.text}`.trimEnd());
+    }
+    draft.save();
+    discard();
+  };
+  return (
+    <div class="failure">
+      <p class="lines" role="alert">
+        <span class="error">
+          {entry.type === "message.send" ? t.notSent : t.notChanged}: {explain(entry.error)}
+        </span>
+        <bdi class="clip">{excerpt(body)}</bdi>
+      </p>
+      <button type="button" class="chip" onClick={() => tabs.call("retry", entry.id)}>
+        {t.retry}
+      </button>
+      {editable && (
+        <button type="button" class="chip" onClick={edit}>
+          {t.edit}
+        </button>
+      )}
+      <button type="button" class="chip" onClick={discard}>
+        {t.discard}
+      </button>
+    </div>
+  );
+}
+
+function threadOf(entry: OutboxEntry): number | undefined {
+  return entry.type === "message.send" ? entry.payload.thread : undefined;
+}

@@ -1,0 +1,96 @@
+// The position of the list. It sticks to the end while the reader is there, and else never moves
+// by itself. Near either end it asks for a page; what comes into view counts as read.
+
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { VirtualizerHandle } from "virtua";
+import { online } from "../../connection/session.ts";
+import * as inbox from "../../model/inbox.ts";
+import { visible } from "../../model/notices.ts";
+import type { Row } from "../../model/rows.ts";
+import { inBackground } from "../../model/schedule.ts";
+import type { Place } from "./pane.tsx";
+
+const AT_END_PX = 8;
+const AWAY_PX = 80;
+const PREFETCH_PX = 1_200;
+/** Room above the target of a jump, for context. */
+const CONTEXT_PX = 72;
+/** A message that only flies past is not read. */
+const READ_AFTER_MS = 150;
+
+export function useScroll(place: Place, rows: Row[]) {
+  const { timeline } = place;
+  const viewport = useRef<HTMLDivElement>(null);
+  const list = useRef<VirtualizerHandle>(null);
+  const [away, setAway] = useState(false);
+  const last = useRef({ rows, offset: 0, sticks: false, timer: 0 }).current;
+
+  // virtua wants `shift` in the very render that changes the start of the list.
+  const shift = last.rows[0]?.key !== rows[0]?.key;
+  last.rows = rows;
+
+  const check = () => {
+    last.timer = 0;
+    if (!viewport.current?.clientHeight || !list.current) return;
+    const distance = distanceToEnd(viewport.current);
+    if (distance < AT_END_PX && !timeline.window.value?.hasNewer) last.sticks = true;
+    setAway(!last.sticks && distance > AWAY_PX);
+    report(place, last.rows, list.current, last.sticks);
+  };
+  const checkSoon = () => {
+    last.timer ||= window.setTimeout(check, READ_AFTER_MS);
+  };
+  // Only moving up leaves the end: rows that grow also move it away.
+  const noteMovement = (element: HTMLElement) => {
+    if (distanceToEnd(element) >= AT_END_PX && element.scrollTop < last.offset) last.sticks = false;
+    last.offset = element.scrollTop;
+  };
+  const onScroll = () => {
+    if (viewport.current) noteMovement(viewport.current);
+    checkSoon();
+  };
+  const onResize = () => {
+    const element = viewport.current;
+    if (element && last.sticks) {
+      element.scrollTop = element.scrollHeight;
+      last.offset = element.scrollTop;
+    }
+    checkSoon();
+  };
+  const reveal = (index: number) => list.current?.scrollToIndex(index, { align: "nearest" });
+
+  useLayoutEffect(() => {
+    const index = rows.findIndex(({ message }) => message.seq === timeline.target.value.seq);
+    last.sticks = index < 0;
+    if (index >= 0) list.current?.scrollToIndex(index, { offset: -CONTEXT_PX });
+    // The list's own height changes only after virtua has rendered what it measured.
+    const observer = new ResizeObserver(onResize);
+    if (viewport.current?.firstElementChild) observer.observe(viewport.current.firstElementChild);
+    return () => observer.disconnect();
+  }, []);
+  useEffect(checkSoon, [rows, visible.value, online.value, inbox.row(place.conversation.id)]);
+
+  return { viewport, list, shift, away, onScroll, onResize, reveal };
+}
+
+/** Tells the model what the reader sees. */
+function report(
+  { conversation, timeline }: Place,
+  rows: Row[],
+  list: VirtualizerHandle,
+  atEnd: boolean,
+): void {
+  const top = list.scrollOffset;
+  const bottom = top + list.viewportSize;
+  timeline.position = atEnd
+    ? undefined
+    : rows[list.findItemIndex(top + CONTEXT_PX)]?.message.seq || undefined;
+  if (top < PREFETCH_PX) inBackground(timeline.extend("older"));
+  if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
+  const seen = rows.slice(0, list.findItemIndex(bottom) + 1).findLast(({ message }) => message.seq);
+  if (seen && visible.value && !timeline.thread) inbox.markRead(conversation.id, seen.message.seq);
+}
+
+function distanceToEnd({ scrollHeight, scrollTop, clientHeight }: HTMLElement): number {
+  return scrollHeight - scrollTop - clientHeight;
+}

@@ -1,0 +1,160 @@
+// The side panel about a conversation: the user's own settings, its rules, members and home.
+
+import type { ChangeSettings, GroupPayload, PatchConversationSettings } from "@hearth/client";
+import { http } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
+import type { Conversation } from "../../model/conversation.ts";
+import * as inbox from "../../model/inbox.ts";
+import { attempt } from "../../model/notices.ts";
+import { blocked, setBlocked } from "../../model/people.ts";
+import { go, paths } from "../../route.ts";
+import { t } from "../../text/language.ts";
+import { brief } from "../../text/time.ts";
+import { ConversationAvatar } from "../controls/avatar.tsx";
+import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
+import { Field, Form, Select, Switch } from "../controls/form.tsx";
+import { Icon } from "../controls/icon.tsx";
+import { Members } from "./members.tsx";
+
+const HOUR_MS = 3_600_000;
+
+export function Details({ conversation }: { conversation: Conversation }) {
+  const row = inbox.row(conversation.id);
+  const group = conversation.group.value;
+  if (!row || !group) return <p class="empty hint">{t.loading}</p>;
+  const other = row.counterpart;
+  return (
+    <div class="details">
+      <div class="portrait">
+        <ConversationAvatar row={row} />
+        <strong dir="auto">{inbox.title(row)}</strong>
+        <p class="hint" dir="auto">
+          {other ? `@${other}` : group.topic}
+        </p>
+      </div>
+      {!other && <Members conversation={conversation} group={group} />}
+      <OwnSettings row={row} />
+      {conversation.moderates.value && <Rules group={group} />}
+      <Home group={group} />
+      {other ? offers("blocks") && <Block user={other} /> : <Leave id={conversation.id} />}
+    </div>
+  );
+}
+
+function OwnSettings({ row: { conversation_id, settings } }: { row: inbox.Row }) {
+  const set = (change: PatchConversationSettings) =>
+    attempt(inbox.configure(conversation_id, change));
+  const until = settings.muted_until_ms ?? 0;
+  const muted = until > Date.now();
+  const mutes: Record<string, string> = {
+    0: t.off,
+    ...t.hours,
+    ...(muted && { until: t.until(brief(until)) }),
+  };
+  const mute = (hours: string) =>
+    set({ muted_until_ms: Number(hours) ? Date.now() + Number(hours) * HOUR_MS : null });
+  return (
+    <section>
+      <h3>{t.forYou}</h3>
+      <Select
+        label={t.notifyOf}
+        options={t.notify}
+        value={settings.notify}
+        onChange={(notify) => set({ notify })}
+      />
+      <Select label={t.mute} options={mutes} value={muted ? "until" : "0"} onChange={mute} />
+      <Switch label={t.pinToTop} on={settings.pinned} onChange={(pinned) => set({ pinned })} />
+      <Switch
+        label={t.archived}
+        on={settings.archived}
+        onChange={(archived) => set({ archived })}
+      />
+    </section>
+  );
+}
+
+function Rules({ group }: { group: GroupPayload }) {
+  const set = (body: ChangeSettings) =>
+    http.patch("/v1/groups/{id}", { path: { id: group.conversation_id }, body });
+  const rename = () =>
+    show(
+      <Dialog title={t.nameAndTopic}>
+        <Form action={t.save} onSubmit={(values) => set(values).then(close)}>
+          <Field label={t.name} name="name" initial={group.name} required autoFocus />
+          <Field label={t.topic} name="topic" initial={group.topic} />
+        </Form>
+      </Dialog>,
+    );
+  return (
+    <section>
+      <h3>{t.forEveryone}</h3>
+      <Switch
+        label={t.membersPost}
+        on={group.post_policy === "all"}
+        onChange={(on) => attempt(set({ post_policy: on ? "all" : "admins" }))}
+      />
+      <Switch
+        label={t.membersInvite}
+        on={group.join_policy === "link"}
+        onChange={(on) => attempt(set({ join_policy: on ? "link" : "invite" }))}
+      />
+      <button type="button" class="setting" onClick={rename}>
+        {t.nameAndTopic}
+        <Icon name="edit" />
+      </button>
+    </section>
+  );
+}
+
+function Home({
+  group: { home_region, acting_region, zone, durability },
+}: {
+  group: GroupPayload;
+}) {
+  const facts = {
+    [t.homeRegion]: home_region,
+    ...(acting_region !== home_region && { [t.actingRegion]: acting_region }),
+    [t.zone]: zone,
+    [t.messages]: t.saved[durability],
+  };
+  return (
+    <section>
+      <h3>{t.whereItLives}</h3>
+      <dl class="facts">
+        {Object.entries(facts).map(([name, value]) => (
+          <div key={name}>
+            <dt>{name}</dt>
+            <dd>{value}</dd>
+          </div>
+        ))}
+      </dl>
+    </section>
+  );
+}
+
+function Block({ user }: { user: string }) {
+  const is = blocked.value.includes(user);
+  return (
+    <button type="button" class="button error" onClick={() => attempt(setBlocked(user, !is))}>
+      <Icon name="block" />
+      {is ? t.unblock : t.block}
+    </button>
+  );
+}
+
+function Leave({ id }: { id: string }) {
+  const leave = async () => {
+    await http.post("/v1/groups/{id}/leave", { path: { id } });
+    go(paths.home);
+  };
+  return (
+    <button
+      type="button"
+      class="button error"
+      onClick={() => confirm(t.leave, t.leaveWarning, leave)}
+    >
+      <Icon name="leave" />
+      {t.leave}
+    </button>
+  );
+}

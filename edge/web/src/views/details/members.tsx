@@ -1,0 +1,158 @@
+// The members of a group, and what the user's role lets them do about each.
+
+import type { ChangeMembers, GroupPayload, MemberPayload, Role } from "@hearth/client";
+import { useEffect, useState } from "preact/hooks";
+import { http, me } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
+import type { Conversation } from "../../model/conversation.ts";
+import { attempt } from "../../model/notices.ts";
+import { matches, nameOf, watch } from "../../model/people.ts";
+import { t } from "../../text/language.ts";
+import { Avatar } from "../controls/avatar.tsx";
+import { type Action, close, Dialog, show, showMenu } from "../controls/dialog.tsx";
+import { Form, Select } from "../controls/form.tsx";
+import { Icon } from "../controls/icon.tsx";
+import { useChosenPeople } from "../controls/people-picker.tsx";
+import { InviteLink } from "../dialogs/invite-link.tsx";
+import { openDirect } from "../dialogs/new-conversation.tsx";
+
+const SHOWN_MAX = 12;
+const ROLES: Role[] = ["owner", "admin", "member"];
+
+interface Props {
+  conversation: Conversation;
+  group: GroupPayload;
+}
+
+export function Members({ conversation, group }: Props) {
+  const moderates = conversation.moderates.value;
+  const channel = group.kind === "channel";
+  return (
+    <section>
+      <h3>{t.memberCount(group.member_count)}</h3>
+      {!channel && <List conversation={conversation} group={group} />}
+      <div class="chips">
+        {moderates && (
+          <button
+            type="button"
+            class="chip"
+            onClick={() => show(<ChangePeople conversation={conversation} group={group} />)}
+          >
+            <Icon name="group" />
+            {channel ? t.managePeople : t.addPeople}
+          </button>
+        )}
+        {offers("invites") && (moderates || group.join_policy === "link") && (
+          <button
+            type="button"
+            class="chip"
+            onClick={() => show(<InviteLink conversation={conversation} />)}
+          >
+            <Icon name="link" />
+            {t.inviteLink}
+          </button>
+        )}
+      </div>
+    </section>
+  );
+}
+
+function List({ conversation, group }: Props) {
+  const [query, setQuery] = useState("");
+  const [limit, setLimit] = useState(SHOWN_MAX);
+  const found = group.members.filter(({ user_id }) => matches(user_id, query));
+  const shown = found.sort((a, b) => ROLES.indexOf(a.role) - ROLES.indexOf(b.role)).slice(0, limit);
+  useEffect(() => watch(shown.map(({ user_id }) => user_id)), [group, query, limit]);
+  return (
+    <>
+      {group.members.length > SHOWN_MAX && (
+        <input
+          type="search"
+          aria-label={t.findPeople}
+          placeholder={t.findPeople}
+          onInput={({ currentTarget }) => setQuery(currentTarget.value)}
+        />
+      )}
+      <ul>
+        {shown.map((member) => (
+          <li key={member.user_id}>
+            <button
+              type="button"
+              class="item"
+              aria-haspopup="menu"
+              disabled={member.user_id === me}
+              onClick={({ currentTarget }) =>
+                showMenu(nameOf(member.user_id), currentTarget, actionsOn(conversation, member))
+              }
+            >
+              <Avatar user={member.user_id} withPresence />
+              <bdi class="clip">{nameOf(member.user_id)}</bdi>
+              <span class="hint">{t.roles[member.role]}</span>
+            </button>
+          </li>
+        ))}
+      </ul>
+      {found.length > limit && (
+        <button type="button" class="item" onClick={() => setLimit(2 * limit)}>
+          {t.showMore}
+        </button>
+      )}
+    </>
+  );
+}
+
+function actionsOn(
+  { id, role: own }: Conversation,
+  { user_id: user, role }: MemberPayload,
+): Action[] {
+  const actions: Action[] = [
+    { icon: "thread", label: t.writeMessage, run: () => attempt(openDirect(user)) },
+  ];
+  for (const next of own.value === "owner" ? ROLES.filter((other) => other !== role) : []) {
+    actions.push({
+      icon: "group",
+      label: t.makeRole[next],
+      run: () => attempt(change(id, { roles: { [user]: next } })),
+    });
+  }
+  if (own.value === "owner" || (own.value === "admin" && role === "member")) {
+    actions.push({
+      icon: "leave",
+      label: t.remove,
+      run: () => attempt(change(id, { remove: [user] })),
+    });
+  }
+  return actions;
+}
+
+/** A channel lists nobody, so its roles and removals go by name too. */
+function ChangePeople({ conversation, group }: Props) {
+  const people = useChosenPeople(true);
+  const channel = group.kind === "channel";
+  const options: Record<string, string> = {
+    add: t.addPeople,
+    remove: t.remove,
+    ...(conversation.role.value === "owner" && t.makeRole),
+  };
+  const submit = async ({ person, action = "add" }: Record<string, string>) => {
+    const users = people.all(person);
+    const role = ROLES.find((role) => role === action);
+    await change(
+      conversation.id,
+      role ? { roles: Object.fromEntries(users.map((user) => [user, role])) } : { [action]: users },
+    );
+    close();
+  };
+  return (
+    <Dialog title={channel ? t.managePeople : t.addPeople}>
+      <Form action={channel ? t.save : t.addPeople} onSubmit={submit}>
+        {people.picker}
+        {channel && <Select label={t.action} name="action" options={options} />}
+      </Form>
+    </Dialog>
+  );
+}
+
+function change(id: string, body: ChangeMembers) {
+  return http.post("/v1/groups/{id}/members", { path: { id }, body });
+}

@@ -1,0 +1,80 @@
+// Starts a direct conversation, a group or a channel.
+
+import type { Durability, GroupPayload } from "@hearth/client";
+import { useState } from "preact/hooks";
+import { http } from "../../connection/session.ts";
+import { config, offers } from "../../identity/config.ts";
+import * as inbox from "../../model/inbox.ts";
+import { attempt } from "../../model/notices.ts";
+import { go, paths } from "../../route.ts";
+import { t } from "../../text/language.ts";
+import { close, Dialog } from "../controls/dialog.tsx";
+import { Field, Form, Select } from "../controls/form.tsx";
+import { PeoplePicker, useChosenPeople } from "../controls/people-picker.tsx";
+
+const KINDS = ["direct", "group", "channel"] as const;
+
+export function NewConversation() {
+  const [kind, setKind] = useState<(typeof KINDS)[number]>("direct");
+  return (
+    <Dialog title={t.newConversation}>
+      <div class="segments">
+        {KINDS.filter((name) => name !== "channel" || offers("channels")).map((name) => (
+          <button
+            key={name}
+            type="button"
+            aria-pressed={name === kind}
+            onClick={() => setKind(name)}
+          >
+            {t.kinds[name]}
+          </button>
+        ))}
+      </div>
+      <p class="hint">{t.kindHints[kind]}</p>
+      {kind === "direct" ? (
+        <PeoplePicker autoFocus onPick={(user) => attempt(openDirect(user))} />
+      ) : (
+        <NewGroup kind={kind} />
+      )}
+    </Dialog>
+  );
+}
+
+function NewGroup({ kind }: { kind: "group" | "channel" }) {
+  const people = useChosenPeople();
+  const regions = Object.fromEntries(
+    config.value?.edges.map(({ region }) => [region, region]) ?? [],
+  );
+  const create = async ({ name = "", person, home, durability }: Record<string, string>) => {
+    const placement = {
+      home_region: home || undefined,
+      durability: (durability as Durability) || undefined,
+    };
+    enter(
+      await http.post("/v1/groups", {
+        body: { kind, name: name.trim(), members: people.all(person), ...placement },
+      }),
+    );
+  };
+  return (
+    <Form action={t.create} onSubmit={create}>
+      <Field label={t.name} name="name" required />
+      {people.picker}
+      <details>
+        <summary>{t.whereItLives}</summary>
+        <Select label={t.homeRegion} name="home" options={{ "": t.automatic, ...regions }} />
+        <Select label={t.messages} name="durability" options={{ "": t.automatic, ...t.saved }} />
+      </details>
+    </Form>
+  );
+}
+
+export async function openDirect(user_id: string): Promise<void> {
+  enter(await http.post("/v1/conversations", { body: { kind: "direct", user_id } }));
+}
+
+export function enter(group: GroupPayload, { replace = false } = {}): void {
+  inbox.adopt(group);
+  close();
+  go(paths.conversation(group.conversation_id), { replace });
+}

@@ -1,0 +1,129 @@
+// The user's profile and privacy, this browser's preferences, their devices, and the way out.
+
+import type { DeviceView, MePayload, PatchUserSettings } from "@hearth/client";
+import type { Signal } from "@preact/signals";
+import { useEffect, useState } from "preact/hooks";
+import { deviceId } from "../../connection/leader.ts";
+import { http, signOut } from "../../connection/session.ts";
+import { attempt, systemNotifications } from "../../model/notices.ts";
+import { availability, blocked, nameOf, own, setBlocked, update } from "../../model/people.ts";
+import { inBackground } from "../../model/schedule.ts";
+import { stored } from "../../storage/local.ts";
+import { LANGUAGES, language, t } from "../../text/language.ts";
+import { brief } from "../../text/time.ts";
+import { close, confirm, Dialog } from "../controls/dialog.tsx";
+import { Field, Form, Select, Switch } from "../controls/form.tsx";
+
+const theme = stored<keyof typeof t.themes>("theme", "system");
+theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
+
+export function Settings() {
+  const { offline: _, ...choices } = t.presence;
+  const profile = own.value;
+  return (
+    <Dialog title={t.settings}>
+      {profile && (
+        <Form action={t.saveProfile} onSubmit={(values) => update(values).then(close)}>
+          <Field label={t.displayName} name="display_name" initial={profile.display_name} />
+          <Field label={t.statusText} name="status_text" initial={profile.status_text} />
+        </Form>
+      )}
+      <section>
+        <h3>{t.thisDevice}</h3>
+        <Select label={t.showMeAs} options={choices} {...bound(availability)} />
+        <Select label={t.theme} options={t.themes} {...bound(theme)} />
+        <LanguageSelect />
+        {"Notification" in window && (
+          <Switch
+            label={t.systemNotifications}
+            on={systemNotifications.value}
+            onChange={(on) => attempt(allowNotifications(on))}
+          />
+        )}
+      </section>
+      {profile && <Privacy profile={profile} />}
+      <Devices />
+      <button
+        type="button"
+        class="button error"
+        onClick={() => confirm(t.signOut, t.signOutWarning, signOut)}
+      >
+        {t.signOut}
+      </button>
+    </Dialog>
+  );
+}
+
+export function LanguageSelect() {
+  return <Select label={t.language} options={LANGUAGES} {...bound(language)} />;
+}
+
+function Privacy({ profile: { settings } }: { profile: MePayload }) {
+  const set = (settings: PatchUserSettings) => attempt(update({ settings }));
+  return (
+    <section>
+      <h3>{t.privacy}</h3>
+      <Switch
+        label={t.readReceipts}
+        on={settings.read_receipts}
+        onChange={(read_receipts) => set({ read_receipts })}
+      />
+      <Switch
+        label={t.showLastSeen}
+        on={settings.show_last_seen}
+        onChange={(show_last_seen) => set({ show_last_seen })}
+      />
+      {blocked.value.map((user) => (
+        <div key={user} class="setting">
+          <bdi class="clip">{nameOf(user)}</bdi>
+          <button type="button" class="chip" onClick={() => attempt(setBlocked(user, false))}>
+            {t.unblock}
+          </button>
+        </div>
+      ))}
+    </section>
+  );
+}
+
+function Devices() {
+  const [devices, setDevices] = useState<DeviceView[]>([]);
+  useEffect(
+    () => inBackground(http.get("/v1/devices").then((answer) => setDevices(answer.devices))),
+    [],
+  );
+  const disconnect = async (device_id: string) => {
+    await http.delete("/v1/devices/{device_id}", { path: { device_id } });
+    setDevices((all) => all.filter((device) => device.device_id !== device_id));
+  };
+  const others = devices.filter(({ device_id }) => device_id !== deviceId());
+  if (others.length === 0) return null;
+  return (
+    <section>
+      <h3>{t.otherDevices}</h3>
+      {others.map(({ device_id, last_seen_ms }) => (
+        <div key={device_id} class="setting">
+          <span class="lines">
+            <bdi class="clip">{device_id}</bdi>
+            <span class="hint">{t.lastSeen(brief(last_seen_ms))}</span>
+          </span>
+          <button type="button" class="chip" onClick={() => attempt(disconnect(device_id))}>
+            {t.disconnect}
+          </button>
+        </div>
+      ))}
+    </section>
+  );
+}
+
+async function allowNotifications(on: boolean): Promise<void> {
+  if (on && (await Notification.requestPermission()) !== "granted")
+    throw new Error(t.notificationsDenied);
+  systemNotifications.value = on;
+}
+
+function bound<T>(setting: Signal<T>) {
+  const onChange = (value: T) => {
+    setting.value = value;
+  };
+  return { value: setting.value, onChange };
+}

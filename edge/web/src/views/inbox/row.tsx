@@ -1,0 +1,79 @@
+import { me } from "../../connection/session.ts";
+import { savedText } from "../../model/draft.ts";
+import { isMuted, type Row, title, unread } from "../../model/inbox.ts";
+import { failures } from "../../model/outbox.ts";
+import { nameOf } from "../../model/people.ts";
+import { typists } from "../../model/typing.ts";
+import { openId, paths } from "../../route.ts";
+import { isolate, t } from "../../text/language.ts";
+import { excerpt } from "../../text/markdown.tsx";
+import { brief } from "../../text/time.ts";
+import { ConversationAvatar } from "../controls/avatar.tsx";
+import { Icon } from "../controls/icon.tsx";
+import { typingLine } from "../conversation/pane.tsx";
+
+export function InboxRow({ row }: { row: Row }) {
+  const id = row.conversation_id;
+  const count = unread(row);
+  return (
+    <li>
+      <a
+        class="inbox-row"
+        href={paths.conversation(id)}
+        aria-current={id === openId() && "page"}
+        data-unread={count > 0}
+      >
+        <ConversationAvatar row={row} />
+        <span class="lines">
+          <span class="line">
+            <bdi class="clip name">{title(row)}</bdi>
+            {row.settings.pinned && <Icon name="pin" label={t.pinned} />}
+            {isMuted(row) && <Icon name="mute" label={t.muted} />}
+            <time>{brief(row.last_ts_ms)}</time>
+          </span>
+          <span class="line">
+            <span class="preview">
+              <Preview row={row} />
+            </span>
+            {row.mentions > 0 && (
+              <span class="badge" role="img" aria-label={t.mentionsYou}>
+                @
+              </span>
+            )}
+            {count > 0 && (
+              <span
+                class="badge"
+                data-muted={isMuted(row)}
+                role="img"
+                aria-label={t.newMessages(count)}
+              >
+                {count > 99 ? "99+" : count}
+              </span>
+            )}
+          </span>
+        </span>
+      </a>
+    </li>
+  );
+}
+
+function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
+  const draft = id !== openId() && savedText(id);
+  if (failures(id).length > 0) return <em>{t.notSent}</em>;
+  if (typists(id).length > 0) return <em class="clip">{typingLine(id)}</em>;
+  if (draft)
+    return (
+      <>
+        <em>{t.draft}: </em>
+        <bdi class="clip">{excerpt(draft)}</bdi>
+      </>
+    );
+  if (!last) return t.noMessages;
+  const sender = last.sender === me ? t.you : kind === "group" && nameOf(last.sender).split(" ")[0];
+  return (
+    <>
+      {sender && `${isolate(sender)}: `}
+      <bdi class="clip">{excerpt(last.preview) || t.deleted}</bdi>
+    </>
+  );
+}

@@ -1,0 +1,114 @@
+// The inbox with its filters, and the user's own corner.
+
+import { useState } from "preact/hooks";
+import { me } from "../../connection/session.ts";
+import * as inbox from "../../model/inbox.ts";
+import { availability, matches, nameOf, own } from "../../model/people.ts";
+import { go, paths } from "../../route.ts";
+import { t } from "../../text/language.ts";
+import { Avatar } from "../controls/avatar.tsx";
+import { show } from "../controls/dialog.tsx";
+import { IconButton } from "../controls/icon.tsx";
+import { NewConversation } from "../dialogs/new-conversation.tsx";
+import { Settings } from "../dialogs/settings.tsx";
+import { Shortcuts } from "../shortcuts.tsx";
+import { FirstSteps } from "../welcome.tsx";
+import { InboxRow } from "./row.tsx";
+
+const PAGE = 50;
+
+const FILTERS = {
+  all: (row: inbox.Row) => !row.settings.archived,
+  unread: (row: inbox.Row) => !row.settings.archived && inbox.unread(row) > 0,
+  mentions: (row: inbox.Row) => row.mentions > 0,
+  archive: (row: inbox.Row) => row.settings.archived,
+};
+type Filter = keyof typeof FILTERS;
+
+export function Sidebar() {
+  return (
+    <nav class="sidebar" aria-label={t.conversations}>
+      <header>
+        <h1>
+          <a href={paths.home}>Hearth</a>
+        </h1>
+        <IconButton
+          icon="plus"
+          class="primary"
+          label={t.newConversation}
+          onClick={() => show(<NewConversation />)}
+        />
+      </header>
+      <Inbox />
+      <footer>
+        <Avatar user={me} withPresence />
+        <span class="lines">
+          <strong class="clip">
+            <bdi>{nameOf(me)}</bdi>
+          </strong>
+          <span class="hint clip">{own.value?.status_text ?? t.presence[availability.value]}</span>
+        </span>
+        <IconButton icon="keyboard" label={t.shortcuts} onClick={() => show(<Shortcuts />)} />
+        <IconButton icon="settings" label={t.settings} onClick={() => show(<Settings />)} />
+      </footer>
+    </nav>
+  );
+}
+
+function Inbox() {
+  const [filter, setFilter] = useState<Filter>("all");
+  const [query, setQuery] = useState("");
+  const [limit, setLimit] = useState(PAGE);
+  const all = inbox.sorted.value;
+  const rows = all.filter(
+    query ? (row) => matches(row.counterpart ?? row.name ?? "", query) : FILTERS[filter],
+  );
+  const openFirst = (event: Event) => {
+    event.preventDefault();
+    if (rows[0]) go(paths.conversation(rows[0].conversation_id));
+    setQuery("");
+  };
+  return (
+    <>
+      <form onSubmit={openFirst}>
+        <input
+          id="find"
+          type="search"
+          autocomplete="off"
+          aria-label={t.findConversation}
+          placeholder={t.findConversation}
+          value={query}
+          onInput={({ currentTarget }) => setQuery(currentTarget.value)}
+        />
+      </form>
+      <div class="segments">
+        {(Object.keys(FILTERS) as Filter[]).map((name) => (
+          <button
+            key={name}
+            type="button"
+            aria-pressed={name === filter}
+            onClick={() => setFilter(name)}
+          >
+            {t.filters[name]}
+          </button>
+        ))}
+      </div>
+      <div class="inbox">
+        <ul>
+          {rows.slice(0, limit).map((row) => (
+            <InboxRow key={row.conversation_id} row={row} />
+          ))}
+        </ul>
+        {rows.length > limit && (
+          <button type="button" class="item" onClick={() => setLimit(limit + PAGE)}>
+            {t.showMore}
+          </button>
+        )}
+        {rows.length === 0 && (
+          <p class="hint">{all.length === 0 ? t.noConversations : t.nothingHere}</p>
+        )}
+        {all.length === 0 && <FirstSteps />}
+      </div>
+    </>
+  );
+}

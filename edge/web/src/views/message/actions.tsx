@@ -1,0 +1,96 @@
+// What the user may do with a message. Toolbar, menu and keys all use this one list.
+
+import type { MessagePayload as Message } from "@hearth/client";
+import { http, me } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
+import { reaction } from "../../model/changes.ts";
+import { attempt } from "../../model/notices.ts";
+import { enqueue } from "../../model/outbox.ts";
+import { go, paths } from "../../route.ts";
+import { t } from "../../text/language.ts";
+import { type Action, confirm, showMenu } from "../controls/dialog.tsx";
+import { IconButton } from "../controls/icon.tsx";
+import type { Place } from "../conversation/pane.tsx";
+import { pickEmoji } from "../dialogs/emoji.tsx";
+
+const IN_TOOLBAR = 3;
+
+export function actionsOf({ conversation, timeline, draft }: Place, message: Message): Action[] {
+  if (!message.seq || message.deleted) return [];
+  const { id } = conversation;
+  const { seq } = message;
+  const own = message.sender === me;
+  const posts = conversation.mayPost.value;
+  const pinned = conversation.group.value?.pins.includes(seq);
+  const react = (anchor: Element) =>
+    pickEmoji(anchor, (emoji) => toggleReaction(id, message, emoji));
+  const thread = () => go(paths.thread(id, message.thread ?? seq));
+  const pin = () => attempt(setPinned(id, seq, !pinned));
+  const copy = () => attempt(navigator.clipboard.writeText(message.body));
+  const remove = () =>
+    confirm(t.delete, t.deleteWarning, () =>
+      enqueue({ conversation: id, type: "message.delete", payload: { seq } }),
+    );
+  const mayThread = offers("threads") && posts && !timeline.thread;
+  const mayEdit = offers("edits") && posts && own;
+  const mayDelete = offers("edits") && (own || conversation.moderates.value);
+  const all: (Action | false)[] = [
+    offers("reactions") && { key: "A", icon: "smile", label: t.react, run: react },
+    posts && { key: "R", icon: "reply", label: t.reply, run: () => draft.reply(seq) },
+    mayThread && { key: "T", icon: "thread", label: t.replyInThread, run: thread },
+    mayEdit && { key: "E", icon: "edit", label: t.edit, run: () => draft.edit(message) },
+    offers("pins") && posts && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
+    { key: "C", icon: "copy", label: t.copy, run: copy },
+    mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },
+  ];
+  return all.filter((action) => action !== false);
+}
+
+export function Toolbar({ actions }: { actions: Action[] }) {
+  const rest = actions.slice(IN_TOOLBAR);
+  const more: Action = {
+    icon: "more",
+    label: t.more,
+    run: (anchor) => showMenu(t.more, anchor, rest),
+  };
+  const run = (action: Action, button: HTMLElement) => {
+    // The toolbar hides behind a popup, so the focus must return to the message.
+    button.closest("article")?.focus({ preventScroll: true });
+    action.run(button);
+  };
+  return (
+    <div class="toolbar">
+      {[...actions.slice(0, IN_TOOLBAR), ...(rest.length > 0 ? [more] : [])].map((action) => (
+        <IconButton
+          key={action.icon}
+          icon={action.icon}
+          label={action.label}
+          onClick={({ currentTarget }) => run(action, currentTarget)}
+        />
+      ))}
+    </div>
+  );
+}
+
+export function runByKey(actions: Action[], event: KeyboardEvent): void {
+  if (event.ctrlKey || event.metaKey || event.altKey) return;
+  // On a keyboard without Latin letters, the key's place counts.
+  const letter = /^\w/.test(event.key) ? event.key.toUpperCase() : event.code.replace("Key", "");
+  const action = actions.find(({ key }) => key === letter);
+  if (!action) return;
+  event.preventDefault();
+  const article = event.currentTarget as Element;
+  action.run(article.querySelector(".bubble") ?? article);
+}
+
+export function toggleReaction(conversation: string, message: Message, emoji: string): void {
+  const payload = { seq: message.seq, emoji, active: !reaction(message, emoji).me };
+  attempt(enqueue({ conversation, type: "reaction.set", payload }));
+}
+
+function setPinned(id: string, seq: number, pinned: boolean) {
+  const route = "/v1/conversations/{id}/pins/{seq}";
+  return pinned
+    ? http.put(route, { path: { id, seq } })
+    : http.delete(route, { path: { id, seq } });
+}

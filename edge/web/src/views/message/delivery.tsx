@@ -1,0 +1,56 @@
+// How far one of the user's own messages has come: queued, sending, saved, delivered, read.
+
+import type { OutboxEntry } from "@hearth/client";
+import type { Conversation } from "../../model/conversation.ts";
+import { nameOf } from "../../model/people.ts";
+import { isolate, language, t } from "../../text/language.ts";
+import { Icon, type IconName } from "../controls/icon.tsx";
+
+const NAMES_MAX = 3;
+
+interface Props {
+  conversation: Conversation;
+  seq: number;
+  entry?: OutboxEntry;
+}
+
+export function DeliveryMark(props: Props) {
+  const { icon, text, read } = progress(props);
+  return (
+    <span class="delivery" data-read={read} title={text}>
+      <Icon name={icon} label={text} />
+    </span>
+  );
+}
+
+/** The same in words, under the last message. */
+export function DeliveryLine(props: Props) {
+  return (
+    <p class="delivery-line clip" aria-hidden="true">
+      {progress(props).text}
+    </p>
+  );
+}
+
+function progress({ conversation, seq, entry }: Props): {
+  icon: IconName;
+  text: string;
+  read?: true;
+} {
+  if (entry?.ack) return { icon: "check", text: t.saved[entry.ack.durability] };
+  if (entry) return { icon: "clock", text: entry.status === "sending" ? t.sending : t.queued };
+  const group = conversation.group.value;
+  const saved = group ? t.saved[group.durability] : t.sent;
+  const readers = conversation.receipts.reached("read", seq);
+  if (readers.length > 0)
+    return { icon: "checks", text: `${t.readBy(names(readers))} · ${saved}`, read: true };
+  const delivered = conversation.receipts.reached("delivered", seq).length > 0;
+  return delivered
+    ? { icon: "checks", text: `${t.delivered} · ${saved}` }
+    : { icon: "check", text: saved };
+}
+
+function names(users: string[]): string {
+  if (users.length > NAMES_MAX) return String(users.length);
+  return new Intl.ListFormat(language.value).format(users.map((user) => isolate(nameOf(user))));
+}

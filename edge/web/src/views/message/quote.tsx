@@ -1,0 +1,24 @@
+import type { Conversation } from "../../model/conversation.ts";
+import { nameOf } from "../../model/people.ts";
+import { t } from "../../text/language.ts";
+import { excerpt } from "../../text/markdown.tsx";
+import { hueOf } from "../controls/avatar.tsx";
+
+/** Always two lines, so that nothing moves when the quoted message arrives. */
+export function Quote({
+  conversation,
+  seq,
+  onClick,
+}: {
+  conversation: Conversation;
+  seq: number;
+  onClick(): void;
+}) {
+  const message = conversation.message(seq);
+  return (
+    <button type="button" class="quote" style={hueOf(message?.sender ?? "")} onClick={onClick}>
+      <bdi class="sender clip">{message ? nameOf(message.sender) : "…"}</bdi>
+      <bdi class="clip">{message ? excerpt(message.body) || t.deleted : t.loading}</bdi>
+    </button>
+  );
+}

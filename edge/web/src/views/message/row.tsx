@@ -1,0 +1,178 @@
+// One row of the feed: the headings above a message, its bubble, its reactions and its thread.
+
+import { memo } from "preact/compat";
+import { useId, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { me } from "../../connection/session.ts";
+import { attempt } from "../../model/notices.ts";
+import { nameOf } from "../../model/people.ts";
+import type { Row } from "../../model/rows.ts";
+import { paths } from "../../route.ts";
+import { isolate, t } from "../../text/language.ts";
+import { excerpt, markdown } from "../../text/markdown.tsx";
+import { clock, day, daysBetween } from "../../text/time.ts";
+import { Avatar, hueOf } from "../controls/avatar.tsx";
+import { Icon } from "../controls/icon.tsx";
+import type { Place } from "../conversation/pane.tsx";
+import { actionsOf, runByKey, Toolbar, toggleReaction } from "./actions.tsx";
+import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
+import { Quote } from "./quote.tsx";
+
+/** Messages of one sender within this time stand together, under one name. */
+const RUN_MS = 5 * 60_000;
+const ONLY_EMOJI = /^\p{RGI_Emoji}{1,3}$/v;
+
+interface Props extends Omit<Row, "key"> {
+  place: Place;
+  rowKey: string;
+  /** It is the feed's tab stop. */
+  current: boolean;
+  last: boolean;
+  onFocus(rowKey: string): void;
+}
+
+export const MessageRow = memo((props: Props) => {
+  const { place, message, previous, current } = props;
+  const id = useId();
+  const ref = useRef<HTMLElement>(null);
+  const [hovered, setHovered] = useState(false);
+  const [focused, setFocused] = useState(false);
+  // Links and buttons take the Tab key only once the focus is in their message.
+  useLayoutEffect(() => {
+    for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
+      control.tabIndex = focused ? 0 : -1;
+  });
+  const inThread = Boolean(place.timeline.thread);
+  const newDay = !previous || daysBetween(previous.ts_ms, message.ts_ms) !== 0;
+  const unread = !inThread && place.conversation.firstUnread.value === message.seq;
+  const continues =
+    !newDay &&
+    !unread &&
+    previous.sender === message.sender &&
+    previous.thread === message.thread &&
+    message.ts_ms - previous.ts_ms < RUN_MS;
+  return (
+    <article
+      ref={ref}
+      tabIndex={current ? 0 : -1}
+      aria-labelledby={id}
+      aria-posinset={(!inThread && message.seq) || undefined}
+      aria-setsize={-1}
+      onFocusIn={() => {
+        setFocused(true);
+        props.onFocus(props.rowKey);
+      }}
+      onFocusOut={({ currentTarget, relatedTarget }) =>
+        setFocused(currentTarget.contains(relatedTarget as Node))
+      }
+      onMouseEnter={() => setHovered(true)}
+      onMouseLeave={() => setHovered(false)}
+      onKeyDown={(event) => runByKey(actionsOf(place, message), event)}
+    >
+      {newDay && (
+        <h3 class="divider">
+          <span>{day(message.ts_ms)}</span>
+        </h3>
+      )}
+      {unread && <p class="divider unread">{t.unreadFromHere}</p>}
+      {message.thread && !inThread ? (
+        <ThreadReply {...props} id={id} />
+      ) : (
+        <Message {...props} id={id} continues={continues} active={hovered || focused} />
+      )}
+    </article>
+  );
+});
+
+function Message(props: Props & { id: string; continues: boolean; active: boolean }) {
+  const { place, message, entry, continues } = props;
+  const { sender, seq } = message;
+  const own = sender === me;
+  const named = !own && !continues;
+  return (
+    <div class="message" data-own={own} data-continues={continues}>
+      {named && <Avatar user={sender} />}
+      <div class="said">
+        <div id={props.id}>
+          <p
+            class={named ? "sender clip" : "visually-hidden"}
+            style={hueOf(sender)}
+            title={`@${sender}`}
+          >
+            <bdi>{nameOf(sender)}</bdi>
+          </p>
+          <Bubble {...props} />
+        </div>
+        {props.active && <Toolbar actions={actionsOf(place, message)} />}
+      </div>
+      <Responses {...props} />
+      {own && props.last && (
+        <DeliveryLine conversation={place.conversation} seq={seq} entry={entry} />
+      )}
+    </div>
+  );
+}
+
+function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
+  const { body, mentions, reply_to, seq, ts_ms } = message;
+  const content = useMemo(() => markdown(body, mentions), [body, mentions]);
+  const absent = message.deleted ? t.deleted : message.body_kind && t.unreadable;
+  return (
+    <div class="bubble" data-mentioned={mentions?.includes(me)}>
+      {reply_to && !message.deleted && (
+        <Quote
+          conversation={conversation}
+          seq={reply_to}
+          onClick={() => attempt(timeline.jump({ seq: reply_to, focus: true }))}
+        />
+      )}
+      <div class="body" data-large={ONLY_EMOJI.test(body)}>
+        {absent ? <em class="hint">{absent}</em> : content}
+      </div>
+      <span class="meta">
+        {conversation.group.value?.pins.includes(seq) && <Icon name="pin" label={t.pinned} />}
+        {message.recovered && <span title={t.recoveredHint}>{t.recovered}</span>}
+        {message.edited_ts_ms && !message.deleted && <span>{t.edited}</span>}
+        <time title={day(ts_ms)}>{clock(ts_ms)}</time>
+        {message.sender === me && (
+          <DeliveryMark conversation={conversation} seq={seq} entry={entry} />
+        )}
+      </span>
+    </div>
+  );
+}
+
+function Responses({ place: { conversation, timeline }, message }: Props) {
+  const replies = timeline.thread ? 0 : (message.thread_replies ?? 0);
+  return (
+    <div class="chips">
+      {message.reactions?.map(({ emoji, count, me }) => (
+        <button
+          key={emoji}
+          type="button"
+          class="chip"
+          aria-pressed={me}
+          onClick={() => toggleReaction(conversation.id, message, emoji)}
+        >
+          <bdi class="clip">{emoji}</bdi> {count}
+        </button>
+      ))}
+      {replies > 0 && (
+        <a class="chip accent" href={paths.thread(conversation.id, message.seq)}>
+          <Icon name="thread" />
+          {t.replies(replies)}
+        </a>
+      )}
+    </div>
+  );
+}
+
+/** A reply in a thread counts as unread like any message, so the conversation shows one line of it. */
+function ThreadReply({ id, place, message }: Props & { id: string }) {
+  return (
+    <a id={id} class="thread-reply" href={paths.thread(place.conversation.id, message.thread ?? 0)}>
+      <Icon name="thread" />
+      <span class="clip">{t.inThread(isolate(nameOf(message.sender)))}</span>
+      <bdi class="clip">{excerpt(message.body) || t.deleted}</bdi>
+    </a>
+  );
+}

@@ -1,0 +1,105 @@
+// The keys that work everywhere, and the sheet that lists all keys.
+
+import * as inbox from "../model/inbox.ts";
+import { go, openId, paths } from "../route.ts";
+import { t } from "../text/language.ts";
+import { Dialog, modal, show } from "./controls/dialog.tsx";
+import { NewConversation } from "./dialogs/new-conversation.tsx";
+import { Settings } from "./dialogs/settings.tsx";
+
+const COMMAND = /Mac|iP/.test(navigator.platform) ? "⌘" : "Ctrl";
+
+const WITH_COMMAND: Record<string, () => void> = {
+  k: find,
+  j: () => show(<NewConversation />),
+  ",": () => show(<Settings />),
+  "/": () => show(<Shortcuts />),
+  ".": () => {
+    const id = openId();
+    if (id) go(location.hash === paths.details(id) ? paths.conversation(id) : paths.details(id));
+  },
+};
+
+export function onShortcut(event: KeyboardEvent): void {
+  if (modal.value || event.defaultPrevented || event.isComposing) return;
+  const { key, altKey, shiftKey } = event;
+  const command = (event.ctrlKey || event.metaKey) && !altKey && WITH_COMMAND[key];
+  const id = openId();
+  if (command) command();
+  else if (altKey && (key === "ArrowDown" || key === "ArrowUp")) step(key === "ArrowUp", shiftKey);
+  else if (key === "Escape" && id) {
+    go(paths.conversation(id), { replace: true });
+    requestAnimationFrame(() => document.querySelector("textarea")?.focus());
+  } else return;
+  event.preventDefault();
+}
+
+function find(): void {
+  const field = document.getElementById("find");
+  if (field?.checkVisibility()) field.focus();
+  else {
+    go(paths.home);
+    requestAnimationFrame(() => field?.focus());
+  }
+}
+
+function step(up: boolean, unreadOnly: boolean): void {
+  const rows = up ? inbox.sorted.value.toReversed() : inbox.sorted.value;
+  const after = rows.findIndex((row) => row.conversation_id === openId()) + 1;
+  const next = [...rows.slice(after), ...rows].find(
+    (row) => !row.settings.archived && (!unreadOnly || inbox.unread(row) > 0),
+  );
+  if (next) go(paths.conversation(next.conversation_id));
+}
+
+export function Shortcuts() {
+  const sections = {
+    [t.keys.everywhere]: {
+      [`${COMMAND} K`]: t.findConversation,
+      [`${COMMAND} J`]: t.newConversation,
+      "Alt ↑ ↓": t.keys.next,
+      "Alt Shift ↑ ↓": t.keys.nextUnread,
+      [`${COMMAND} .`]: t.details,
+      [`${COMMAND} ,`]: t.settings,
+      [`${COMMAND} /`]: t.shortcuts,
+      Esc: t.close,
+    },
+    [t.keys.writing]: {
+      Enter: t.send,
+      "Shift Enter": t.keys.newLine,
+      "↑": t.keys.editLast,
+      "Shift Tab": t.keys.toMessages,
+    },
+    [t.messages]: {
+      "↑ ↓ Home End": t.keys.move,
+      A: t.react,
+      R: t.reply,
+      T: t.replyInThread,
+      E: t.edit,
+      P: t.pin,
+      C: t.copy,
+      D: t.delete,
+    },
+  };
+  return (
+    <Dialog title={t.shortcuts}>
+      {Object.entries(sections).map(([heading, keys]) => (
+        <section key={heading}>
+          <h3>{heading}</h3>
+          <dl class="facts">
+            {Object.entries(keys).map(([chord, meaning]) => (
+              <div key={chord}>
+                <dt>{meaning}</dt>
+                <dd dir="ltr">
+                  {chord.split(" ").map((key) => (
+                    <kbd key={key}>{key}</kbd>
+                  ))}
+                </dd>
+              </div>
+            ))}
+          </dl>
+        </section>
+      ))}
+    </Dialog>
+  );
+}

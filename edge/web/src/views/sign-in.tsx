@@ -1,0 +1,79 @@
+// The first view: the tenant's providers, and the dev login of a mesh on this machine.
+
+import { useEffect } from "preact/hooks";
+import { type Account, devLogin } from "../identity/account.ts";
+import { config, type Issuer, refreshConfig } from "../identity/config.ts";
+import { route } from "../route.ts";
+import { isolate, t } from "../text/language.ts";
+import { Field, Form } from "./controls/form.tsx";
+import { LanguageSelect } from "./dialogs/settings.tsx";
+import { Fireplace } from "./fireplace.tsx";
+
+interface Props {
+  /** Why the visit to a provider failed. */
+  error?: Error;
+  onDone(account: Account): void;
+}
+
+export async function signInAt(issuer: Issuer): Promise<void> {
+  await (await import("../identity/oidc.ts")).redirectTo(issuer);
+}
+
+export function SignIn({ error, onDone }: Props) {
+  useEffect(() => document.querySelector<HTMLElement>("input, button")?.focus(), []);
+  return (
+    <main class="sign-in">
+      <Fireplace />
+      <h1>Hearth</h1>
+      <p class="lead">{route.value.view === "invite" ? t.signInToJoin : t.tagline}</p>
+      <div class="card stack">
+        {error && (
+          <p class="error" role="alert">
+            {t.signInFailed} {error.message}
+          </p>
+        )}
+        {/* Web Locks, Web Crypto and service workers need a secure context. */}
+        {isSecureContext ? <Methods onDone={onDone} /> : <p>{t.needsHttps}</p>}
+      </div>
+      <footer>
+        {config.value && <span class="hint">{t.edgeIn(isolate(config.value.region))}</span>}
+        <LanguageSelect />
+      </footer>
+    </main>
+  );
+}
+
+function Methods({ onDone }: Props) {
+  if (!config.value)
+    return (
+      <Form action={t.retry} onSubmit={refreshConfig}>
+        <p>{t.errors.unreachable}</p>
+      </Form>
+    );
+  const { issuers, dev_login } = config.value;
+  const suggested = route.value.view === "login" ? route.value.user : "";
+  return (
+    <>
+      {issuers.map((issuer) => (
+        <Form
+          key={issuer.name}
+          action={t.signInWith(issuer.name)}
+          onSubmit={() => signInAt(issuer)}
+        />
+      ))}
+      {dev_login && (
+        <Form action={t.signIn} onSubmit={({ user = "" }) => devLogin(user.trim()).then(onDone)}>
+          <Field
+            label={t.yourName}
+            name="user"
+            initial={suggested}
+            autocapitalize="none"
+            required
+          />
+          <p class="hint">{t.devLoginHint}</p>
+        </Form>
+      )}
+      {!dev_login && issuers.length === 0 && <p>{t.noSignIn}</p>}
+    </>
+  );
+}

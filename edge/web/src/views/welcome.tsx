@@ -1,0 +1,84 @@
+// The views without a conversation. After a dev login they lead to a second window in another region.
+
+import { account, http, me } from "../connection/session.ts";
+import { config } from "../identity/config.ts";
+import { attempt } from "../model/notices.ts";
+import { nameOf } from "../model/people.ts";
+import { paths } from "../route.ts";
+import { isolate, t } from "../text/language.ts";
+import { show } from "./controls/dialog.tsx";
+import { Form } from "./controls/form.tsx";
+import { Icon } from "./controls/icon.tsx";
+import { enter, NewConversation, openDirect } from "./dialogs/new-conversation.tsx";
+import { Fireplace } from "./fireplace.tsx";
+
+export function Welcome() {
+  return (
+    <div class="empty">
+      <Fireplace />
+      <h2>{t.welcome(isolate(nameOf(me)))}</h2>
+      <p class="lead">{t.welcomeLead}</p>
+      <FirstSteps />
+    </div>
+  );
+}
+
+export function FirstSteps() {
+  // `hearth up` offers these two names.
+  const partner = me === "bob" ? "ann" : "bob";
+  return (
+    <div class="first-steps">
+      <div class="chips">
+        {!account.issuer && (
+          <button type="button" class="button primary" onClick={() => attempt(openDirect(partner))}>
+            {t.sayHelloTo(partner)}
+          </button>
+        )}
+        <button type="button" class="button" onClick={() => show(<NewConversation />)}>
+          {t.startConversation}
+        </button>
+      </div>
+      <OtherRegions user={partner} />
+    </div>
+  );
+}
+
+/** Links that sign `user` in at the other edges of a mesh on this machine. */
+export function OtherRegions({ user }: { user: string }) {
+  const edges = config.value?.edges.filter(({ region }) => region !== config.value?.region) ?? [];
+  if (account.issuer || edges.length === 0) return null;
+  return (
+    <div class="other-regions">
+      <p class="hint">{t.secondWindow(isolate(user))}</p>
+      <div class="chips">
+        {edges.map(({ region, url }) => (
+          <a
+            key={url}
+            class="chip"
+            href={`${url}/${paths.login(user)}`}
+            target="_blank"
+            rel="noopener"
+          >
+            {region}
+            <Icon name="external" />
+          </a>
+        ))}
+      </div>
+    </div>
+  );
+}
+
+/** A link alone joins nothing: the members would learn who opened it. */
+export function Invitation({ code }: { code: string }) {
+  const join = async () =>
+    enter(await http.post("/v1/invites/{code}", { path: { code } }), { replace: true });
+  return (
+    <div class="empty">
+      <Fireplace />
+      <h2>{t.invited}</h2>
+      <p class="lead">{t.invitedLead}</p>
+      <Form action={t.join} onSubmit={join} />
+      <a href={paths.home}>{t.back}</a>
+    </div>
+  );
+}
