@@ -19,6 +19,7 @@ use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep_until};
+use tokio_util::sync::CancellationToken;
 use wire::change::{Blocked, Change, Event, ProfileChanged, Setting};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
@@ -41,6 +42,8 @@ pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
     pace: Arc<Pace>,
+    /// One for each frame with paced notes; cancelled when all of them have left.
+    paced: Vec<CancellationToken>,
     activity: ActivityNotes,
 }
 
@@ -50,10 +53,53 @@ impl InboxNotifier {
         let pace = Arc::<Pace>::default();
         move || Self {
             pace: pace.clone(),
+            paced: Vec::new(),
             facts: LruCache::new(FACTS_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             activity: ActivityNotes::default(),
         }
+    }
+
+    /// Sends the first notes now and the others at the core's pace. Ends when all are answered.
+    fn send(
+        &mut self,
+        notes: Vec<(ConversationId, Actor, MeshCommand)>,
+        context: &ConsumerContext,
+    ) -> impl Future<Output: Send> + Send + use<> {
+        let all_left = CancellationToken::new();
+        self.paced.push(all_left.clone());
+        let unsent = Arc::new(all_left.drop_guard());
+        join_all(notes.into_iter().enumerate().map(|(index, (stream, actor, command))| {
+            let answer = match self.pace.slot(index, Instant::now()) {
+                None => Either::Left(context.ask(stream, actor, command)),
+                // Later notes about members may pass it: `at_ver` orders them.
+                Some(slot) => {
+                    let (context, unsent) = (context.clone(), unsent.clone());
+                    Either::Right(sleep_until(slot).then(move |()| {
+                        let _unsent = unsent;
+                        context.ask(stream, actor, command)
+                    }))
+                }
+            };
+            async move {
+                if let Err(refusal) = answer.await {
+                    tracing::error!(?refusal, %stream, "a note was refused and is left out");
+                }
+            }
+        }))
+    }
+
+    /// They leave after the paced notes: a stream drops the activity of a conversation that its user
+    /// has not joined yet.
+    fn activity_notes(
+        &mut self,
+        frame: &LogFrame,
+        context: &ConsumerContext,
+    ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
+        self.paced.retain(|all_left| !all_left.is_cancelled());
+        let notes = self.activity.about(frame, context)?;
+        let paced = join_all(self.paced.iter().cloned().map(CancellationToken::cancelled_owned));
+        Some(paced.then(|_| notes))
     }
 }
 
@@ -73,33 +119,15 @@ impl Consumer for InboxNotifier {
             commands.extend(self.commands_for(change, frame.slot, context).await?);
         }
         let told = self.told_in(&frame, context).await?;
-        let active = self.activity.about(&frame, context);
         if commands.is_empty() && told.is_empty() {
+            let active = self.activity_notes(&frame, context);
             return Ok(active.map_or(Done::Now, |notes| Done::When(Box::pin(notes))));
         }
         let permits = (commands.len() + told.len()).min(OUTSTANDING_MAX) as u32;
         // Never closed. What is outstanding of earlier frames goes on meanwhile.
         let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
-        let sent: Vec<_> = commands
-            .into_iter()
-            .enumerate()
-            .map(|(index, (stream, actor, command))| {
-                let answer = match self.pace.slot(index, Instant::now()) {
-                    None => Either::Left(context.ask(stream, actor, command)),
-                    // Later notes may pass it: `at_ver` orders them.
-                    Some(slot) => {
-                        let context = context.clone();
-                        let ask = move |()| context.ask(stream, actor, command);
-                        Either::Right(sleep_until(slot).then(ask))
-                    }
-                };
-                async move {
-                    if let Err(refusal) = answer.await {
-                        tracing::error!(?refusal, %stream, "a note was refused and is left out");
-                    }
-                }
-            })
-            .collect();
+        let sent = self.send(commands, context);
+        let active = self.activity_notes(&frame, context);
         let told = told.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
             async move {
@@ -117,7 +145,7 @@ impl Consumer for InboxNotifier {
         });
         let told = join_all(told);
         let joined = async move {
-            join(join_all(sent), told).await;
+            join(sent, told).await;
             drop(permit);
         };
         Ok(Done::When(Box::pin(async move {

@@ -106,6 +106,30 @@ async fn a_message_is_not_written_to_the_streams_of_all_members() {
     assert!(notes <= activity::FIRST_MESSAGES as usize + 1, "{notes} notes about 40 messages");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_last_member_of_a_large_new_group_is_told_of_its_first_messages() {
+    let mut site = Harness::start(ONE).await;
+    let edge = site.edge(&node("r1/edge/1"));
+    let (ann, zoe) = (actor("demo", "ann"), actor("demo", "zoe"));
+    let others: Vec<String> = (0..900).map(|n| format!("member-{n}")).collect();
+    let members: Vec<&str> = others.iter().map(String::as_str).chain(["zoe"]).collect();
+    let id = edge.group_in(site.shard(1, 0));
+    edge.create(&ann, id, &members).await;
+    edge.send(&ann, id, "first", "hello").await;
+    let (stream, began) =
+        (edge.world.user_stream_id(&zoe.tenant, &zoe.user).unwrap(), Instant::now());
+    loop {
+        let answer = edge.query(&zoe, stream, Query::Changes { after_ver: 0, limit: 9 }).await;
+        if let Ok(Answer::Changes { changes, .. }) = answer
+            && changes.iter().any(|delivery| matches!(delivery.change.event, Event::Active(_)))
+        {
+            return;
+        }
+        assert!(began.elapsed() < DEADLINE, "the note of the message has passed that of the join");
+        tokio::time::sleep(std::time::Duration::from_millis(20)).await;
+    }
+}
+
 /// The rows of a user who is in many conversations, each with a message, as their owners have
 /// written them.
 async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[ConversationId]) {
