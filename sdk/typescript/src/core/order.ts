@@ -53,6 +53,8 @@ export class Order {
   #repair: "whole" | "wanted" | "asked" | "stale" = "whole";
   #bySeq: boolean;
   #probe: Probe | undefined;
+  /** The last probe missed delivered messages. The next change shows whether they are lost. */
+  #isUnconfirmed = false;
 
   /** Without a cursor, delivery starts at the first change that arrives. */
   constructor(conversation: string, cursor?: Cursor) {
@@ -150,7 +152,11 @@ export class Order {
       return;
     }
     this.#probe = undefined;
-    if (probe.forked) return yield* this.#rewind(probe.shared ?? { seq: 0 });
+    const shared = probe.shared ?? { seq: 0 };
+    this.#isUnconfirmed = !probe.forked && shared.seq < seq;
+    if (probe.forked) return yield* this.#rewind(shared);
+    // They come again, and are judged then.
+    if (this.#isUnconfirmed) this.#held.clear();
     yield* this.#release(false);
     // The probe has brought the missed messages. Often nothing else has changed.
     if ((this.#at.ver ?? 0) >= head.ver) yield* this.#repaired(head);
@@ -175,6 +181,7 @@ export class Order {
       next = this.#held.first
     ) {
       this.#held.shift();
+      this.#isUnconfirmed = false;
       if (next.type === "message") this.#at.seq = next.payload.seq;
       this.#at.ver = Math.max(this.#at.ver ?? 0, next.payload.ver);
       this.#at.epoch = Math.max(this.#at.epoch ?? 0, next.payload.epoch);
@@ -195,10 +202,10 @@ export class Order {
     return type === "message" ? payload.seq <= seq : payload.ver <= ver;
   }
 
-  /** Whether the change has a number that was delivered under a lower epoch. */
+  /** Whether the change stands in the place of one that was delivered under a lower epoch. */
   #provesFork(change: Change): boolean {
     const { ver = 0, epoch = Infinity } = this.#at;
-    const isTaken = this.#isDelivered(change) || change.payload.ver <= ver;
+    const isTaken = this.#isUnconfirmed || this.#isDelivered(change) || change.payload.ver <= ver;
     return this.#traits.mayFork && change.payload.epoch > epoch && isTaken;
   }
 }

@@ -1,0 +1,92 @@
+/** Which edge is asked, and when. The test gives `fetch` and the clock, as a program may. */
+
+import { expect, expectTypeOf, test, vi } from "vitest";
+import { type GroupPayload, Http } from "../src/index.ts";
+import { Nearest } from "../src/nearest.ts";
+import { type Options, withDefaults } from "../src/options.ts";
+
+vi.useFakeTimers();
+
+const refusal = (code: string, more = {}) => Response.json({ code, ...more }, { status: 400 });
+
+/** Gives the answers in turn; after them the network is down. */
+function answering(...answers: Response[]) {
+  const asked: string[] = [];
+  const http = new Http({
+    edges: ["http://a/", "http://b"],
+    token: ({ reason }) => reason,
+    fetch: async (url, init) => {
+      asked.push(`${url} ${new Headers(init?.headers).get("authorization")}`);
+      return answers.shift() ?? Promise.reject(new TypeError("fetch failed"));
+    },
+  });
+  return { http, asked };
+}
+
+test("a request passes a broken edge and follows alternatives", async () => {
+  const elsewhere = refusal("wrong_zone", { alternatives: ["http://c"] });
+  const { http, asked } = answering(new Response("", { status: 502 }), elsewhere, Response.json(1));
+  const group = await http.get("/v1/groups/{id}", {
+    path: { id: "x/y" },
+    query: { members_after: "a&b" },
+  });
+  expectTypeOf(group).toEqualTypeOf<GroupPayload>();
+  const target = "/v1/groups/x%2Fy?members_after=a%26b";
+  expect(asked).toEqual([..."abc"].map((edge) => `http://${edge}${target} Bearer request`));
+});
+
+test("a refused token is replaced once", async () => {
+  const { http, asked } = answering(refusal("token_expired"), refusal("unauthenticated"));
+  await expect(http.get("/v1/inbox")).rejects.toMatchObject({ code: "unauthenticated" });
+  expect(asked.map((line) => line.split(" ").at(-1))).toEqual(["request", "refused"]);
+});
+
+test("a rate limit is waited for at the same edge", async () => {
+  const { http, asked } = answering(
+    refusal("rate_limited", { retry_after_ms: 5_000 }),
+    Response.json(1),
+  );
+  const answer = http.get("/v1/config");
+  await vi.advanceTimersByTimeAsync(4_999);
+  expect(asked).toHaveLength(1);
+  await Promise.all([answer, vi.advanceTimersByTimeAsync(1)]);
+  expect(asked).toEqual(Array(2).fill("http://a/v1/config null"));
+});
+
+test("without a network a request ends by its timeout, or by its signal", async () => {
+  const [{ http }, stop] = [answering(), new AbortController()];
+  const both = Promise.allSettled([
+    http.get("/v1/inbox"),
+    http.get("/v1/inbox", { signal: stop.signal }),
+  ]);
+  stop.abort("enough");
+  await vi.runAllTimersAsync();
+  expect(await both).toMatchObject([{ reason: { code: "unreachable" } }, { reason: "enough" }]);
+});
+
+async function measured(discovery: Options["discovery"]) {
+  const tripsMs: Record<string, number> = { far: 200, silent: 9_000, close: 30, near: 20 };
+  const edges = Object.keys(tripsMs).map((region) => ({ region, url: `http://${region}` }));
+  const fetch = async (url: unknown) => {
+    await new Promise((resolve) => setTimeout(resolve, tripsMs[new URL(String(url)).host]));
+    return Response.json({ edges });
+  };
+  const nearest = new Nearest(
+    withDefaults({ edges: ["http://far"], token: () => "", fetch, discovery }),
+  );
+  await Promise.all([nearest.measure(new AbortController().signal), vi.runAllTimersAsync()]);
+  return { nearest, regions: nearest.edges.map((edge) => nearest.regionOf(edge)) };
+}
+
+test("one edge names the others, and a session moves only to a clearly nearer one", async () => {
+  const { nearest, regions } = await measured("nearest");
+  expect(regions).toEqual(["near", "close", "far", "silent"]);
+  expect(nearest.nearerThan("http://close")).toBeUndefined();
+  expect(nearest.nearerThan("http://far")).toBe("http://near");
+  nearest.exclude("http://near");
+  expect(nearest.nearerThan("http://far")).toBe("http://close");
+});
+
+test("with discovery as a fallback the given edge stays first", async () => {
+  expect((await measured("fallback")).regions).toEqual(["far", "near", "close", "silent"]);
+});

@@ -1,0 +1,31 @@
+import { expect, test } from "vitest";
+import { Liveness } from "../src/core/liveness.ts";
+
+const start = () =>
+  new Liveness({ heartbeatMs: 20_000, silenceMaxMs: 8_000, stallMaxMs: 10_000 }, 0);
+const next = (liveness: Liveness) => `${liveness.wakesAt()} ${liveness.due(liveness.wakesAt())}`;
+
+test("an idle edge is lost after two silent heartbeats", () => {
+  const liveness = start();
+  expect([next(liveness), next(liveness)]).toEqual(["20000 ping", "40000 lost"]);
+});
+
+test("an edge that owes an answer is lost sooner", () => {
+  const liveness = start();
+  liveness.waits({ ack: false, sync: true }, 1_000);
+  expect([next(liveness), next(liveness)]).toEqual(["5000 ping", "9000 lost"]);
+});
+
+test("an edge that answers pings and acknowledges nothing is left", () => {
+  const liveness = start();
+  liveness.waits({ ack: true, sync: false }, 0);
+  expect(next(liveness)).toBe("4000 ping");
+  liveness.heard();
+  expect(next(liveness)).toBe("10000 stalled");
+});
+
+test("a tab that slept for an hour pings first, and waits five seconds", () => {
+  const liveness = start();
+  liveness.probe(3_600_000);
+  expect([next(liveness), next(liveness)]).toEqual(["3600000 ping", "3605000 lost"]);
+});

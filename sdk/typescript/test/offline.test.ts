@@ -1,0 +1,92 @@
+/** The whole client, with no edge to reach. tests/conformance has it with a mesh. */
+
+import { expect, onTestFinished, test } from "vitest";
+import WebSocket from "ws";
+import { Client, MemoryStore, type Options } from "../src/index.ts";
+import { IndexedDbStore } from "../src/store/indexeddb.ts";
+import { GROUP } from "./history.ts";
+
+const HI = { body: "hi" };
+
+function offline(options: Partial<Options> = {}) {
+  const client = new Client({
+    edges: ["http://127.0.0.1:1"],
+    token: () => "",
+    WebSocket,
+    ...options,
+  });
+  onTestFinished(() => client.close());
+  return client;
+}
+
+test("the same id is queued once, and refused with other words", async () => {
+  const client = offline();
+  const send = (body: string) => client.send(GROUP, { body }, { id: "one" }).queued;
+  await Promise.all([send("hi"), send("hi")]);
+  await expect(send("ho")).rejects.toMatchObject({ code: "client_msg_id_reused" });
+  expect(client.outbox).toMatchObject([{ id: "one", payload: HI }]);
+});
+
+test("entries of every kind outlive close, and stand before those of the next run", async () => {
+  const store = new MemoryStore();
+  const first = offline({ store });
+  const sent = [first.edit(GROUP, 1, HI), first.react(GROUP, 1, "+"), first.delete(GROUP, 1)];
+  await first.close();
+  for (const { acked } of sent) await expect(acked).rejects.toMatchObject({ code: "closed" });
+  const second = offline({ store });
+  const last = second.send(GROUP, HI);
+  await last.queued;
+  expect(second.outbox).toMatchObject([...sent, last].map(({ id }) => ({ id })));
+});
+
+test("a failed entry of the last run waits for a retry", async () => {
+  const store = new MemoryStore();
+  await offline({ store }).send(GROUP, HI, { id: "old" }).queued;
+  for (const entry of await store.load()) await store.put({ ...entry, status: "failed" });
+  const client = offline({ store });
+  await client.send(GROUP, HI, { id: "new" }).queued;
+  expect(client.outbox).toMatchObject([{ id: "old", status: "failed" }, { id: "new" }]);
+  await client.retry("old")?.queued;
+  expect(client.outbox).toMatchObject([{ id: "new" }, { id: "old", status: "queued" }]);
+});
+
+test("a full outbox refuses, and a cancel empties the store too", async () => {
+  const store = new MemoryStore();
+  const client = offline({ store, outboxMessages: 1 });
+  const sent = client.send(GROUP, HI);
+  await expect(client.send(GROUP, HI).queued).rejects.toMatchObject({ code: "outbox_full" });
+  expect(await sent.cancel()).toBe(true);
+  await expect(sent.acked).rejects.toMatchObject({ code: "cancelled" });
+  expect([client.outbox, await store.load()]).toEqual([[], []]);
+});
+
+test("without IndexedDB the outbox goes on in memory, and the state says so", async () => {
+  const client = offline({ store: new IndexedDbStore("ann") });
+  await client.send(GROUP, HI).queued;
+  expect([client.state.storeFailed, client.outbox.length]).toEqual([true, 1]);
+});
+
+test("no frame is queued that would break every session", async () => {
+  const client = offline();
+  const deep = JSON.parse("[".repeat(40) + "]".repeat(40));
+  for (const content of [{ body: "🔥".repeat(17_000) }, { ...HI, meta: deep }]) {
+    await expect(client.send(GROUP, content).queued).rejects.toMatchObject({ code: "too_large" });
+  }
+  await expect(client.send(GROUP, HI, { id: "#1" }).acked).rejects.toHaveProperty(
+    "code",
+    "bad_request",
+  );
+  await client.send(GROUP, { body: "🔥🔥".slice(0, 3) }).queued;
+  expect(client.outbox).toMatchObject([{ payload: { body: "🔥\uFFFD" } }]);
+});
+
+test("the state goes offline, then closed, and ends readers and ready", async () => {
+  const client = offline();
+  const ready = client.ready().catch((error) => error.code);
+  const phases = [];
+  for await (const event of client.events()) {
+    if (event.type === "state") phases.push(event.state.phase);
+    await client.close();
+  }
+  expect([phases, await ready]).toEqual([["offline", "closed"], "closed"]);
+});

@@ -1,0 +1,66 @@
+import fc from "fast-check";
+import { expect, test } from "vitest";
+import { Outbox } from "../src/core/outbox.ts";
+
+const ACK = { seq: 1, epoch: 1, ts_ms: 0, durability: "region", duplicate: false } as const;
+const ids = (entries: { id: string }[]) => entries.map(({ id }) => id);
+
+/** Entry `a2` is the third, and goes to conversation `a`. */
+function outboxOf(conversations: Iterable<string>) {
+  const outbox = new Outbox();
+  for (const [position, conversation] of [...conversations].entries()) {
+    const operation = { conversation, type: "message.send", payload: { body: "hi" } } as const;
+    outbox.push({
+      ...operation,
+      id: conversation + position,
+      position,
+      queuedAtMs: 0,
+      status: "queued",
+    });
+  }
+  return outbox;
+}
+
+test("through any refusals and disconnects, each conversation is appended in order", () => {
+  const outcomes = fc.array(fc.constantFrom("ack", "refused", "frame lost", "ack lost"));
+  const property = fc.property(fc.array(fc.constantFrom(..."abc")), outcomes, (sends, outcomes) => {
+    const outbox = outboxOf(sends);
+    const [queued, appended, fates] = [ids(outbox.entries), new Set<string>(), [...outcomes]];
+    while (outbox.wakesAt() < Infinity) {
+      const now = outbox.wakesAt();
+      for (const { id } of outbox.due(now)) {
+        const fate = fates.pop() ?? "ack";
+        if (fate.startsWith("ack")) appended.add(id);
+        if (fate === "ack") outbox.acked(id, ACK);
+        else if (fate === "refused") outbox.refused(id, { code: "overloaded", message: "" }, now);
+        else outbox.disconnected();
+      }
+    }
+    const byConversation = (a: string, b: string) => a.charCodeAt(0) - b.charCodeAt(0);
+    expect([...appended].sort(byConversation)).toEqual(queued.sort(byConversation));
+    expect(outbox.entries).toEqual([]);
+  });
+  fc.assert(property, { numRuns: 500 });
+});
+
+test("a retry waits as long as the edge says", () => {
+  const outbox = outboxOf("aab");
+  expect(ids(outbox.due(0))).toEqual(["a0", "b2"]);
+  outbox.refused("a0", { code: "rate_limited", message: "", retryAfterMs: 700 }, 100);
+  expect([ids(outbox.due(799)), ids(outbox.due(800))]).toEqual([[], ["a0"]]);
+});
+
+test("an entry fails after nine internal errors, stays, and holds up no other", () => {
+  const outbox = outboxOf("aa");
+  for (let attempt = 0; attempt < 9; attempt++) {
+    expect(ids(outbox.due(outbox.wakesAt()))).toEqual(["a0"]);
+    outbox.refused("a0", { code: "internal", message: "" }, 0);
+  }
+  expect([outbox.find("a0")?.status, ids(outbox.due(0))]).toEqual(["failed", ["a1"]]);
+});
+
+test("an entry on the wire cannot be discarded", () => {
+  const outbox = outboxOf("aa");
+  outbox.due(0);
+  expect([outbox.discard("a0"), outbox.discard("a1")?.status]).toEqual([undefined, "discarded"]);
+});

@@ -1,0 +1,28 @@
+import { expect, test } from "vitest";
+import { Rotation } from "../src/core/rotation.ts";
+
+const BACKOFF = { backoffMinMs: 100, backoffMaxMs: 500 };
+
+test("suggestions come first and the edge just left comes last, for one round", () => {
+  const rotation = new Rotation(BACKOFF);
+  rotation.avoid("a", ["x", "c", "a"]);
+  expect([...rotation.round([..."abc"])]).toEqual([..."xcba"]);
+  expect([...rotation.round([..."abc"])]).toEqual([..."abc"]);
+});
+
+test("a round ends although two edges suggest each other", () => {
+  const [rotation, tried] = [new Rotation(BACKOFF), [] as string[]];
+  for (const edge of rotation.round(["a"])) {
+    if (tried.push(edge) < 9) rotation.avoid(edge, [..."ab"]);
+  }
+  expect(tried).toEqual([..."ab"]);
+});
+
+test("the pause doubles up to its bound, and starts over after a good session", () => {
+  const rotation = new Rotation(BACKOFF);
+  expect([1, 1, 1, 1, 0.5].map((random) => rotation.failed(random))).toEqual([
+    100, 200, 400, 500, 250,
+  ]);
+  rotation.settled();
+  expect(rotation.failed(1)).toBe(100);
+});

@@ -1,0 +1,37 @@
+import { expect, test } from "vitest";
+import { Presence } from "../src/core/presence.ts";
+import { Receipts } from "../src/core/receipts.ts";
+
+test("only the highest receipt of a second is sent, and read implies delivered", () => {
+  const receipts = new Receipts();
+  receipts.add("a", "read", 1);
+  expect(receipts.due(0)).toHaveLength(1);
+  for (const seq of [2, 5, 3]) receipts.add("a", "read", seq);
+  receipts.add("a", "delivered", 5);
+  expect(receipts.due(999)).toEqual([]);
+  expect(receipts.due(1_000)).toMatchObject([{ payload: { kind: "read", seq: 5 } }]);
+});
+
+test("the next session repeats only the receipts that may be lost", () => {
+  const receipts = new Receipts();
+  receipts.add("old", "read", 1);
+  receipts.due(0);
+  receipts.add("recent", "read", 1);
+  receipts.due(50_000);
+  receipts.disconnected(51_000);
+  expect(receipts.due(900_000)).toMatchObject([{ conversation_id: "recent" }]);
+});
+
+test("the next session hears the own state first, then the watches as they are now", () => {
+  const presence = new Presence();
+  presence.watch(["ann", "bob"]);
+  presence.set("invisible");
+  expect([[...presence.due()].length, [...presence.due()].length]).toEqual([2, 0]);
+  presence.disconnected();
+  presence.unwatch(["bob"]);
+  expect([...presence.due()]).toEqual([
+    { type: "presence.set", payload: { state: "invisible" } },
+    { type: "presence.unwatch", payload: { user_ids: ["bob"] } },
+    { type: "presence.watch", payload: { user_ids: ["ann"] } },
+  ]);
+});

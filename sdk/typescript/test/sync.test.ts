@@ -1,0 +1,79 @@
+import { expect, test } from "vitest";
+import { Syncs } from "../src/core/sync.ts";
+import { Emitter } from "../src/emitter.ts";
+import type { ClientEvent } from "../src/events.ts";
+import { CHANNEL, GROUP, historyOf, messages } from "./history.ts";
+
+function setUp() {
+  const shown: ClientEvent[] = [];
+  const emitter = new Emitter(4, () => {});
+  emitter.listen((event) => shown.push(event));
+  return { emitter, shown, syncs: new Syncs(emitter) };
+}
+
+test("a slow reader leaves changes at the edge, and asks for them when it has room", async () => {
+  const { emitter, shown, syncs } = setUp();
+  const [reader, history] = [emitter.read(), historyOf(GROUP, messages(6))];
+  for (const change of history) syncs.take(change);
+  expect([shown.length, syncs.isBehind, [...syncs.due(0)]]).toEqual([4, true, []]);
+  await Promise.all([reader.next(), reader.next()]);
+  expect([...syncs.due(0)]).toMatchObject([{ payload: { after_ver: { [GROUP]: 5 } } }]);
+  for (const change of history.slice(4)) syncs.take(change);
+  syncs.done("#1", { heads: { [GROUP]: 6 }, vers: { [GROUP]: 7 } }, 0);
+  expect([shown, syncs.isBehind]).toEqual([history, false]);
+});
+
+test("a reader that has stopped fails, and frees the others", async () => {
+  const { emitter } = setUp();
+  const reader = emitter.read();
+  for (let n = 0; n < 9_000; n++) emitter.emit({ type: "outdated", conversation: GROUP });
+  expect(emitter.hasRoom).toBe(true);
+  await expect(reader.next()).rejects.toMatchObject({ code: "overloaded" });
+});
+
+test("an abort ends a reader that waits", async () => {
+  const stop = new AbortController();
+  const next = setUp().emitter.read(stop.signal).next();
+  stop.abort();
+  expect(await next).toMatchObject({ done: true });
+});
+
+test("a refused ticket leaves its questions to a sync, at once", () => {
+  const { syncs } = setUp();
+  syncs.follow(GROUP, { seq: 3 });
+  syncs.resume("used");
+  syncs.refused("#1", undefined, { code: "resume_invalid", message: "" }, 0);
+  expect([...syncs.due(0)]).toMatchObject([{ type: "sync", payload: { after: { [GROUP]: 3 } } }]);
+});
+
+test("a refusal costs only its own conversation", () => {
+  const { syncs, shown } = setUp();
+  for (const id of [GROUP, CHANNEL]) syncs.follow(id, { seq: 3 });
+  expect([...syncs.due(0)]).toHaveLength(1);
+  syncs.refused("#1", GROUP, { code: "not_a_member", message: "" }, 0);
+  syncs.refused("#1", CHANNEL, { code: "home_unavailable", message: "", retryAfterMs: 900 }, 0);
+  syncs.done("#1", { heads: {}, vers: {} }, 0);
+  expect(shown).toEqual([{ type: "left", conversation: GROUP }]);
+  expect([...syncs.due(899)]).toEqual([]);
+  expect([...syncs.due(900)][0]).toHaveProperty("payload.after", { [CHANNEL]: 3 });
+});
+
+test("the answer to an earlier follow does not count for a later one", () => {
+  const { syncs } = setUp();
+  syncs.follow(GROUP, { seq: 5, ver: 9 });
+  expect([...syncs.due(0)]).toHaveLength(1);
+  syncs.follow(GROUP, { seq: 5, ver: 6 });
+  expect([...syncs.due(0)]).toHaveLength(1);
+  syncs.done("#1", { heads: { [GROUP]: 5 }, vers: { [GROUP]: 9 } }, 0);
+  expect([syncs.cursor(GROUP), syncs.isBehind]).toEqual([{ seq: 5, ver: 6 }, true]);
+});
+
+test("behind lasts until the announced message", () => {
+  const { syncs } = setUp();
+  const states = historyOf(GROUP, messages(3)).map((change, at) => {
+    syncs.take(change);
+    if (at === 0) syncs.behind(GROUP, 3);
+    return syncs.isBehind;
+  });
+  expect(states).toEqual([true, true, false]);
+});
