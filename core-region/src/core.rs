@@ -9,6 +9,7 @@ use node::Tasks;
 use store::Store;
 use tokio::sync::watch;
 use topology::World;
+use topology::placement::FailedOver;
 use wire::change::Home;
 use wire::command::{Answer, MeshCommand, Refusal};
 use wire::version::Feature;
@@ -195,6 +196,23 @@ impl Core {
         self.running.drive_move(conversation, MoveOrder::new(born, shard), &zone.regions).await
     }
 
+    /// The regions that are failed over in the zones of this core.
+    #[must_use]
+    pub fn failed_over(&self) -> FailedOver {
+        self.running.failover.known().borrow().clone()
+    }
+
+    /// What [`Core::fail_over`] would leave missing now. Changes nothing.
+    ///
+    /// # Errors
+    /// When nobody could serve the region's shards, or the store fails.
+    pub async fn preview_failover(
+        &self,
+        region: RegionId,
+    ) -> Result<FailoverReport, FailoverError> {
+        self.running.failover.preview(region).await
+    }
+
     /// Lets other regions serve the single-region shards of `region`, and resolves when they do.
     /// Any core of a zone that they share can be asked. Dropped, a decision that was written
     /// stands.
@@ -228,6 +246,12 @@ impl Core {
         while !self.running.shards.is_drained() {
             tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
         }
+    }
+
+    /// Whether a drain has given away all that it can.
+    #[must_use]
+    pub fn is_drained(&self) -> bool {
+        *self.running.draining.borrow() && self.running.shards.is_drained()
     }
 
     /// Ends a drain: this core takes shards again.

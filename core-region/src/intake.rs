@@ -66,8 +66,8 @@ pub(crate) async fn run(intake: Arc<Intake>) {
                     stream::run(intake_of_channel, carried, peer, channel).instrument(span),
                 );
             }
-            // The mesh refuses the unknown. Of the other, cores know nothing: dropped, it ends.
-            Purpose::Unknown(_) | Purpose::Presence => {}
+            // The mesh refuses the unknown. Of the others, cores know nothing: dropped, they end.
+            Purpose::Unknown(_) | Purpose::Presence | Purpose::Report => {}
             Purpose::Replica => {
                 let span = tracing::debug_span!("replica", %peer);
                 intake.tasks.spawn(

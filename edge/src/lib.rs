@@ -18,7 +18,7 @@
 //! | [`presence`] | who is there |
 //! | [`backfill`] | what a session missed, from history |
 //! | [`memory`] | how much of history may wait for those who read slowly |
-//! | [`api`] | the same over HTTP, for those without a stream |
+//! | [`api`] | the same over HTTP, for those without a stream; the chat page |
 //! | [`peers`] | what edges ask of each other |
 //!
 //! What is not done here: deciding. Who may write, what is a duplicate, who is a member is said by
@@ -59,6 +59,7 @@ use std::time::Duration;
 
 #[cfg(fuzzing)]
 pub use gate::fuzzing;
+pub use gate::issuers::{Document, Fetch, FetchError};
 pub use gate::proxies::{Proxies, ProxiesTell};
 pub use gate::tls::{Tls, TlsError};
 pub use options::{EdgeOptions, EdgeUrls, Limits, Origins, Site};
@@ -130,6 +131,7 @@ impl Edge {
         let listener = gate::listener::accept(shared.clone(), listener, router);
         shared.tasks.spawn_until_stop("owner view", placement.run());
         shared.tasks.spawn_until_stop("peers", peers::serve(shared.clone()));
+        shared.tasks.spawn_until_stop("withdrawals", shared.clone().end_withdrawn_sessions());
         shared.tasks.spawn_until_stop("clocks", clocks);
         shared.tasks.spawn_until_stop("region", region::run(shared.clone()));
         shared.tasks.spawn_until_stop("listener", listener);
@@ -156,6 +158,12 @@ impl Edge {
         }
     }
 
+    /// How many of its users are online, away, and not to be disturbed. Looks at every user.
+    #[must_use]
+    pub fn presence_counts(&self) -> [u64; 3] {
+        self.shared.presences.counts()
+    }
+
     /// Sends everyone elsewhere, spread over `window`, and refuses whoever comes: 503 `draining`.
     /// Returns when the last session has ended. Cancel safe: it refuses from the first poll on.
     pub async fn drain(&self, window: Duration) {
@@ -165,7 +173,7 @@ impl Edge {
     /// Trusts other keys from the next token on: identity providers change theirs. Sessions whose
     /// key or issuer is not among them are closed with 4001.
     pub fn believe(&self, verifier: Arc<auth::Verifier>) {
-        self.shared.believe(verifier);
+        self.shared.issuers.replace(verifier);
     }
 
     /// Counts what users ask by the limits of these tenants from now on. Where tenants live, the

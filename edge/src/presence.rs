@@ -109,6 +109,11 @@ impl Presences {
         self.hub.clone().serve(peer, channel).await;
     }
 
+    /// See [`Devices::counts`].
+    pub(crate) fn counts(&self) -> [u64; 3] {
+        self.lock().devices.counts()
+    }
+
     /// A session has begun.
     pub(crate) fn begin(&self, session: &Session) {
         let (now_ms, user) = (self.now_ms(), name_of(&session.actor));

@@ -11,6 +11,7 @@
 
 pub(crate) mod feed_relay;
 pub(crate) mod homes;
+mod latency;
 pub(crate) mod link;
 mod replicas;
 mod requests;
@@ -204,7 +205,8 @@ impl Route {
         if let Some(link) = links.get(shard) {
             return link.clone();
         }
-        let link = Arc::new(Link::new(*shard, self.limits.requests_per_shard));
+        let home = self.world.region_name(shard.home);
+        let link = Arc::new(Link::new(*shard, home, self.limits.requests_per_shard));
         links.insert(*shard, link.clone());
         self.tasks.spawn_until_stop("links", keep_running(self.clone(), link.clone()));
         link
@@ -276,10 +278,13 @@ impl Route {
     /// Sends a request on its way; what it comes to goes to `to`, which is called also when there
     /// is no room.
     pub(crate) fn ask(self: &Arc<Self>, conversation: ConversationId, ask: Ask, to: Reply) {
-        let deadline = Instant::now() + self.limits.home_deadline;
+        let asked = Instant::now();
+        let deadline = asked + self.limits.home_deadline;
+        let is_message = matches!(ask, Ask::Command(_, UserCommand::Send(_)));
         let refused = {
             let _stays = self.stay();
             let link = self.link(&self.homes.shard_of(&conversation));
+            let to = if is_message { Box::new(link.latency.until_ack(asked, to)) } else { to };
             let refused = link.requests().push(conversation, ask, to, deadline);
             link.wake();
             refused

@@ -167,6 +167,21 @@ impl Failover {
         if shards.is_empty() { Err(FailoverError::NothingToDo { region }) } else { Ok(shards) }
     }
 
+    /// What a failover would leave missing now. Decides nothing, in no zone.
+    pub(crate) async fn preview(&self, region: RegionId) -> Result<FailoverReport, FailoverError> {
+        let shards = self.shards(region)?;
+        let planned = self.is_alive(region);
+        let mut outlook = Vec::with_capacity(shards.len());
+        for shard in &shards {
+            outlook.push(if planned {
+                self.nothing_missing(*shard).await?
+            } else {
+                self.estimate(*shard).await?
+            });
+        }
+        Ok(FailoverReport { zones: Vec::new(), planned, shards: outlook })
+    }
+
     /// Lets other regions serve the single-region shards of a region, and waits until they do.
     /// Dropped, a decision that was written stands.
     ///
@@ -178,15 +193,7 @@ impl Failover {
         accept_loss: bool,
     ) -> Result<FailoverReport, FailoverError> {
         let shards = self.shards(region)?;
-        let planned = self.is_alive(region);
-        let mut outlook = Vec::with_capacity(shards.len());
-        for shard in &shards {
-            outlook.push(if planned {
-                self.nothing_missing(*shard).await?
-            } else {
-                self.estimate(*shard).await?
-            });
-        }
+        let FailoverReport { planned, shards: mut outlook, .. } = self.preview(region).await?;
         if !planned && !accept_loss {
             return Err(FailoverError::WouldLose { region, shards: outlook });
         }

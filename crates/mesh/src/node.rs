@@ -43,6 +43,7 @@ pub struct Mesh {
 struct Handle {
     ctx: Arc<NodeContext>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
+    report_arrivals: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
     mute: Mute,
 }
 
@@ -102,6 +103,7 @@ impl Mesh {
         let (gossip, events) = GossipHandle::new();
         let (membership_out, membership) = watch::channel(Arc::default());
         let (arrive, arrivals) = mpsc::channel(ACCEPT_QUEUE);
+        let (report_arrive, reports) = mpsc::channel(ACCEPT_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: PeerTable::new(node.clone()),
             node,
@@ -121,6 +123,7 @@ impl Mesh {
             draining: watch::Sender::new(false),
             membership,
             arrivals: arrive,
+            report_arrivals: report_arrive,
             relays: Arc::new(Semaphore::new(RELAYED_MAX)),
             rng: Mutex::new(StdRng::seed_from_u64(seed)),
             loopbacks: TaskTracker::new(),
@@ -135,9 +138,8 @@ impl Mesh {
             dial::add_static(&ctx, &peer, addr);
         }
         tracing::info!(node = %ctx.node, addr = %ctx.addr, incarnation, "mesh started");
-        Ok(Self {
-            handle: Arc::new(Handle { ctx, arrivals: tokio::sync::Mutex::new(arrivals), mute }),
-        })
+        let (arrivals, report_arrivals) = (arrivals.into(), reports.into());
+        Ok(Self { handle: Arc::new(Handle { ctx, arrivals, report_arrivals, mute }) })
     }
 
     pub(crate) fn ctx(&self) -> &Arc<NodeContext> {
@@ -183,6 +185,13 @@ impl Mesh {
             () = self.ctx().stop.cancelled() => None,
             arrival = arrivals.recv() => arrival,
         }
+    }
+
+    /// As [`Mesh::accept`], for channels of [`Purpose::Report`], which arrive only here.
+    pub async fn accept_report(&self) -> Option<Channel> {
+        let mut arrivals = self.handle.report_arrivals.lock().await;
+        let (_, _, channel) = self.ctx().stop.run_until_cancelled(arrivals.recv()).await??;
+        Some(channel)
     }
 
     /// The nodes that are alive, this one included; updated at every change.

@@ -45,11 +45,13 @@ pub enum Feature {
     Replicas,
     /// Conversations of the kind `channel`. An older node cannot read their ids.
     Channels,
+    /// Nodes report to the consoles of others.
+    Reports,
 }
 
 impl Feature {
     /// All that this program knows.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 9] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -58,6 +60,7 @@ impl Feature {
         Self::Presence,
         Self::Replicas,
         Self::Channels,
+        Self::Reports,
     ];
 
     /// Its number on the wire. Numbers are never reused.
@@ -72,6 +75,7 @@ impl Feature {
             Self::Presence => 140,
             Self::Replicas => 150,
             Self::Channels => 160,
+            Self::Reports => 190,
         }
     }
 
@@ -87,6 +91,7 @@ impl Feature {
             Self::Presence => "presence",
             Self::Replicas => "replicas",
             Self::Channels => "channels",
+            Self::Reports => "reports",
         }
     }
 }

@@ -22,6 +22,7 @@ use wire::stream::{FromOwner, StreamEnd, ToOwner};
 use wire::version::{self, Feature};
 use wire::{NodeId, RegionId, ShardId};
 
+use super::latency::Latency;
 use super::requests::Requests;
 use super::{LinkStatus, Route, feed_relay, replicas, unavailable};
 use crate::delivery::Interest;
@@ -42,6 +43,7 @@ const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 /// The state of a link, shared between its task and those who use it.
 pub(crate) struct Link {
     pub(super) shard: ShardId,
+    pub(super) latency: Latency,
     requests: Mutex<Requests>,
     interest: Mutex<Interest>,
     signals: Mutex<Outgoing>,
@@ -55,9 +57,10 @@ pub(crate) struct Link {
 }
 
 impl Link {
-    pub(crate) fn new(shard: ShardId, requests_max: usize) -> Self {
+    pub(crate) fn new(shard: ShardId, home: String, requests_max: usize) -> Self {
         Self {
             shard,
+            latency: Latency::to(home),
             requests: Mutex::new(Requests::new(requests_max)),
             interest: Mutex::default(),
             signals: Mutex::default(),
@@ -309,11 +312,14 @@ pub(super) fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects:
         FromOwner::Reply { rid, result } => {
             link.interest(|interest| interest.watching(rid, result, effects))
         }
-        FromOwner::Feed { deliveries } => link.interest(|interest| {
-            for delivery in deliveries {
-                interest.delivered(delivery, &route.encoder, effects);
-            }
-        }),
+        FromOwner::Feed { deliveries } => {
+            link.latency.arrived(&deliveries, route.mesh.wall_clock().unix_ms());
+            link.interest(|interest| {
+                for delivery in deliveries {
+                    interest.delivered(delivery, &route.encoder, effects);
+                }
+            });
+        }
         FromOwner::Moved { rid, conversation, placement } => {
             route.moved(link, rid, conversation, placement)
         }
@@ -361,7 +367,7 @@ mod tests {
             durability: Durability::MultiRegion,
             n: 0,
         };
-        let link = Link::new(shard, 8);
+        let link = Link::new(shard, "eu-west".into(), 8);
         *link.interest.lock().unwrap() = Interest::to_unwatch(shard);
         assert!(!link.is_needed());
         assert_eq!(link.status().watched, 0);

@@ -69,6 +69,21 @@ impl Devices {
         self.users.contains_key(user)
     }
 
+    /// How many users others see as online, away, and not to be disturbed.
+    #[must_use]
+    pub fn counts(&self) -> [u64; 3] {
+        let [mut online, mut away, mut dnd] = [0; 3];
+        for user in self.users.values() {
+            match user.told {
+                Presence::Online => online += 1,
+                Presence::Away => away += 1,
+                Presence::Dnd => dnd += 1,
+                Presence::Offline { .. } => {}
+            }
+        }
+        [online, away, dnd]
+    }
+
     /// What a user lets others see; they need no session here.
     pub fn allow(&mut self, user: &TenantUser, privacy: Arc<Privacy>, now_ms: u64) {
         let is_coming = |known: &User| known.told.is_offline() && !known.sessions.is_empty();

@@ -57,6 +57,8 @@ pub enum Purpose {
         /// The owner to which the edge has a stream.
         owner: NodeId,
     },
+    /// For the console: one question and one answer, in JSON, about how a node stands.
+    Report,
     /// A purpose of a newer node: the mesh refuses the channel.
     Unknown(Unknown),
 }
@@ -152,6 +154,7 @@ impl Numbered for Purpose {
             Self::Presence => pack(140, &(), out),
             Self::Replica => pack(150, &(), out),
             Self::Feed { shard, owner } => pack(180, &(shard, owner), out),
+            Self::Report => pack(190, &(), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -162,6 +165,7 @@ impl Numbered for Purpose {
             2 => Self::Control,
             140 => Self::Presence,
             150 => Self::Replica,
+            190 => Self::Report,
             180 => {
                 let (shard, owner) = fields.fields()?;
                 Self::Feed { shard, owner }

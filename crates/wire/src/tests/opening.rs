@@ -21,6 +21,7 @@ fn purposes() -> Vec<(&'static str, Purpose)> {
         ("presence", Purpose::Presence),
         ("replica", Purpose::Replica),
         ("feed", Purpose::Feed { shard: samples::conversation().shard, owner: node("r2/core/1") }),
+        ("report", Purpose::Report),
         ("unknown", Purpose::Unknown(samples::unknown())),
     ]
 }
