@@ -1,0 +1,56 @@
+// The TypeScript SDK behind the drivers' protocol: the same code in Node, Deno, Bun and a page.
+
+/** Long enough that a loaded machine causes no reconnect which a scenario did not ask for. */
+const TIMEOUT_MS = 30_000;
+
+/** Returns the function that takes one command. `report` gets what the SDK shows. */
+export function driver({ Client, WebSocket, storeOf, report }) {
+  let client;
+  let token;
+
+  async function readEvents() {
+    for await (const event of client.events()) {
+      const { type, entry } = event;
+      if (type !== "outbox") report({ ...event, event: type });
+      // Entries of an earlier run have no promise to await.
+      else if (entry.ack) report({ event: "acked", id: entry.id, payload: entry.ack });
+    }
+    report({ event: "closed" });
+  }
+
+  const commands = {
+    token(command) {
+      token = command.token;
+    },
+    connect({ user, edges, cursors, silence_ms }) {
+      client = new Client({
+        edges,
+        cursors,
+        WebSocket,
+        token: () => token,
+        store: storeOf(user),
+        device: "driver-1",
+        discovery: "off",
+        dialTimeoutMs: TIMEOUT_MS,
+        stallMaxMs: TIMEOUT_MS,
+        silenceMaxMs: silence_ms ?? TIMEOUT_MS,
+      });
+      void readEvents();
+    },
+    async send({ conversation, id, body }) {
+      const sent = client.send(conversation, { body }, { id });
+      sent.acked.catch(({ code }) => report({ event: "failed", id, code }));
+      await sent.queued;
+      report({ event: "queued", id });
+    },
+    edit: ({ conversation, seq, body }) => client.edit(conversation, seq, { body }).acked,
+    react: ({ conversation, seq, emoji }) => client.react(conversation, seq, emoji).acked,
+    delete: ({ conversation, seq }) => client.delete(conversation, seq).acked,
+    typing: ({ conversation }) => client.typing(conversation),
+    read: ({ conversation, seq }) => client.read(conversation, seq),
+    presence: ({ state }) => client.setPresence(state),
+    watch: ({ peer }) => client.watchPresence([peer]),
+    close: () => client.close(),
+  };
+  return (command) => commands[command.do](command);
+}

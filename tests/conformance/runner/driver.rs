@@ -1,0 +1,153 @@
+//! A driver's process: commands go in and events come out, one JSON object a line.
+
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+
+use hearth_stories::HANG_TIMEOUT;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::process::{Child, Command};
+
+use crate::folder;
+use crate::scenario::Mutant;
+use crate::trace::Trace;
+
+pub(crate) enum Runtime {
+    Rust,
+    Node,
+    Deno,
+    Bun,
+    Page {
+        chromium: PathBuf,
+    },
+    /// Runs in Node.
+    Mutant(Mutant),
+}
+
+impl Runtime {
+    /// Deno and Bun come with `npm ci`. A missing Chromium is a skip.
+    pub(crate) fn installed() -> Vec<Self> {
+        let named = std::env::var_os("HEARTH_CHROMIUM").map(PathBuf::from);
+        let chromium = named.filter(|path| path.is_file()).or_else(|| on_path("chromium"));
+        if chromium.is_none() {
+            test_cluster::skip("conformance in a page needs chromium, or HEARTH_CHROMIUM");
+        }
+        let page = chromium.map(|chromium| Self::Page { chromium });
+        [Self::Rust, Self::Node, Self::Deno, Self::Bun].into_iter().chain(page).collect()
+    }
+
+    pub(crate) fn name(&self) -> &str {
+        match self {
+            Self::Rust => "rust",
+            Self::Node => "node",
+            Self::Deno => "deno",
+            Self::Bun => "bun",
+            Self::Page { .. } => "page",
+            Self::Mutant(mutant) => &mutant.name,
+        }
+    }
+
+    fn command(&self, scratch: &Path) -> Command {
+        const SCRIPT: &str = "drivers/process.js";
+        let mut command = Command::new(match self {
+            Self::Rust => env!("CARGO_BIN_EXE_conformance-driver").into(),
+            Self::Deno | Self::Bun => folder().join("../../node_modules/.bin").join(self.name()),
+            Self::Node | Self::Page { .. } | Self::Mutant(_) => "node".into(),
+        });
+        match self {
+            Self::Rust => command.arg(scratch),
+            Self::Node | Self::Bun => command.arg(SCRIPT).arg(scratch),
+            Self::Deno => command
+                .args(["run", "--allow-all", "--no-lock", SCRIPT])
+                .arg(scratch)
+                .env("DENO_DIR", scratch.join("deno"))
+                .env("DENO_NO_UPDATE_CHECK", "1"),
+            Self::Page { chromium } => {
+                command.arg("drivers/page.js").env("HEARTH_CHROMIUM", chromium)
+            }
+            Self::Mutant(Mutant { name, .. }) => {
+                command.arg(SCRIPT).arg(scratch).arg(scratch.join(format!("{name}.mjs")))
+            }
+        };
+        command.current_dir(folder()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        command.kill_on_drop(true);
+        command
+    }
+}
+
+/// It serves one client at a time, and lives through all scenarios.
+pub(crate) struct Driver {
+    pub(crate) runtime: Runtime,
+    pub(crate) trace: Trace,
+    command: Command,
+    process: Child,
+}
+
+impl Driver {
+    pub(crate) async fn start(runtime: Runtime, scratch: &Path) -> Self {
+        let (trace, mut command) = (Trace::default(), runtime.command(scratch));
+        let driver = Self { process: spawn(&mut command, trace.clone()), runtime, trace, command };
+        driver.until("started").await;
+        driver
+    }
+
+    pub(crate) async fn tell(&mut self, command: &Value) {
+        let stdin = self.process.stdin.as_mut().expect("it is piped");
+        let written = stdin.write_all(format!("{command}\n").as_bytes()).await;
+        written.unwrap_or_else(|error| panic!("the driver {} ended: {error}", self.runtime.name()));
+    }
+
+    pub(crate) async fn reload(&mut self) {
+        if matches!(self.runtime, Runtime::Page { .. }) {
+            self.tell(&json!({"do": "reload"})).await;
+        } else {
+            self.stop().await;
+            self.process = spawn(&mut self.command, self.trace.clone());
+        }
+        self.until("started").await;
+    }
+
+    pub(crate) async fn close_client(&mut self) {
+        self.tell(&json!({"do": "close"})).await;
+        self.until("closed").await;
+    }
+
+    /// A driver exits when its input ends.
+    pub(crate) async fn stop(&mut self) {
+        drop(self.process.stdin.take());
+        let ended = tokio::time::timeout(HANG_TIMEOUT, self.process.wait()).await;
+        assert!(ended.unwrap().unwrap().success(), "the driver {} failed", self.runtime.name());
+    }
+
+    async fn until(&self, event: &str) {
+        let came = self.trace.expect(1, &json!({"event": event})).await;
+        came.unwrap_or_else(|why| panic!("the driver {}: {why}", self.runtime.name()));
+    }
+}
+
+/// Says a skip when it is not.
+pub(crate) fn sdk_is_built() -> bool {
+    let bundle = folder().join("../../node_modules/@hearth/client/dist/index.js");
+    let is_built = bundle.exists() && on_path("node").is_some();
+    if !is_built {
+        test_cluster::skip("conformance needs node, and `npm ci && npm run build`");
+    }
+    is_built
+}
+
+fn spawn(command: &mut Command, trace: Trace) -> Child {
+    let mut process = command.spawn().expect("the driver starts");
+    let mut lines = BufReader::new(process.stdout.take().expect("it is piped")).lines();
+    // Ends with the process.
+    tokio::spawn(async move {
+        while let Ok(Some(line)) = lines.next_line().await {
+            trace.push(serde_json::from_str(&line).unwrap_or_else(|_| json!({"garbage": line})));
+        }
+    });
+    process
+}
+
+fn on_path(program: &str) -> Option<PathBuf> {
+    let path = std::env::var_os("PATH")?;
+    std::env::split_paths(&path).map(|dir| dir.join(program)).find(|file| file.is_file())
+}

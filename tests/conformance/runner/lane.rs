@@ -1,0 +1,201 @@
+//! One scenario with one driver. The client goes through the proxy. Its peer speaks bare HTTP to
+//! the mesh, so no SDK vouches for itself.
+
+use std::collections::BTreeMap;
+
+use futures_util::{StreamExt as _, stream};
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+use wire::{ConversationId, UserId};
+
+use crate::driver::Driver;
+use crate::ledger::{Ledger, Sent};
+use crate::proxy::Proxy;
+use crate::scenario::{LaneStep, MAIN, Messages, PEER_REGION, Scenario};
+use crate::trace::fits;
+use crate::{Verdict, must};
+
+const TOKEN_TTL_S: u64 = 3_600;
+/// Repeated requests that are under way at once.
+const REQUESTS_MAX: usize = 48;
+
+pub(crate) struct Lane<'a> {
+    pub(crate) driver: &'a mut Driver,
+    mesh: &'a Mesh,
+    proxy: Proxy,
+    tenant: &'a str,
+    user: String,
+    token: String,
+    peer: Peer,
+    groups: BTreeMap<&'a str, ConversationId>,
+    ledger: Ledger,
+}
+
+struct Peer {
+    user: String,
+    token: String,
+    edge: String,
+}
+
+impl<'a> Lane<'a> {
+    pub(crate) async fn new(
+        mesh: &'a Mesh,
+        name: &str,
+        scenario: &'a Scenario,
+        driver: &'a mut Driver,
+    ) -> Self {
+        let tenant = scenario.tenant.as_deref().unwrap_or("demo");
+        let [user, peer] =
+            ["user", "peer"].map(|it| format!("{name}.{}.{it}", driver.runtime.name()));
+        let peer = Peer {
+            token: token(mesh, tenant, &peer, TOKEN_TTL_S).await,
+            user: peer,
+            edge: mesh.edge(scenario.peer_at.as_deref().unwrap_or(PEER_REGION)),
+        };
+        let mut groups = BTreeMap::new();
+        for (name, fields) in &scenario.groups {
+            let mut group = fields.clone();
+            (group["name"], group["members"]) = (json!(name), json!([user]));
+            let group = peer.request("POST", "/v1/groups", &group.to_string()).await;
+            groups
+                .insert(name.as_str(), group["conversation_id"].as_str().unwrap().parse().unwrap());
+        }
+        driver.trace.clear();
+        let proxy = Proxy::start(mesh, driver.trace.clone()).await;
+        let token = token(mesh, tenant, &user, TOKEN_TTL_S).await;
+        Self { driver, mesh, proxy, tenant, user, token, peer, groups, ledger: Ledger::default() }
+    }
+
+    pub(crate) async fn run(&mut self, step: &LaneStep) -> Verdict {
+        match step {
+            LaneStep::Connect { edges, silence_ms } => self.connect(edges, *silence_ms).await,
+            LaneStep::Token { ttl_s } => {
+                self.token = token(self.mesh, self.tenant, &self.user, *ttl_s).await;
+                self.call(json!({"do": "token", "token": self.token})).await;
+            }
+            LaneStep::Send(messages) => self.send(messages).await?,
+            LaneStep::Post(messages) => self.post(messages).await,
+            LaneStep::Request { method, path, body, times } => {
+                let path = path.replace("{id}", &self.groups[MAIN].to_string());
+                let body = body.as_ref().map(Value::to_string).unwrap_or_default();
+                let body = body.replace("{user}", &self.user);
+                let all = (0..times.unwrap_or(1)).map(|_| self.peer.request(method, &path, &body));
+                stream::iter(all).buffer_unordered(REQUESTS_MAX).count().await;
+            }
+            LaneStep::Call(command) => self.call(command.clone()).await,
+            LaneStep::Line(line) => self.proxy.set(*line).await,
+            LaneStep::Fault(fault) => self.proxy.add(fault.clone()),
+            LaneStep::Reload => self.driver.reload().await,
+            LaneStep::Expect(count, pattern) => self.driver.trace.expect(*count, pattern).await?,
+            LaneStep::Count(count, pattern) => self.count(*count, pattern)?,
+            LaneStep::Shown(changes) => self.shown(changes).await?,
+            LaneStep::Check => self.check().await?,
+        }
+        Ok(())
+    }
+
+    async fn connect(&mut self, regions: &[String], silence_ms: Option<u64>) {
+        let edges: Vec<_> = regions.iter().map(|region| self.proxy.url(region)).collect();
+        let cursors: Value =
+            self.groups.values().map(|id| (id.to_string(), json!({"seq": 0}))).collect();
+        let connect = json!({
+            "do": "connect", "user": self.user, "edges": edges, "cursors": cursors,
+            "silence_ms": silence_ms,
+        });
+        self.call(json!({"do": "token", "token": self.token})).await;
+        self.call(connect).await;
+    }
+
+    async fn call(&mut self, mut command: Value) {
+        command["conversation"] = json!(self.groups[MAIN]);
+        command["peer"] = json!(self.peer.user);
+        self.driver.tell(&command).await;
+    }
+
+    async fn send(&mut self, messages: &Messages) -> Verdict {
+        for _ in 0..messages.count {
+            let sent = self.next_message(messages, &self.user);
+            let Sent { conversation, id, body, .. } = &sent;
+            let send = json!({"do": "send", "conversation": conversation, "id": id, "body": body});
+            self.driver.tell(&send).await;
+            let event = if messages.fails.is_some() { "failed" } else { "queued" };
+            let outcome = json!({"event": event, "id": id, "code": messages.fails});
+            self.driver.trace.expect(1, &outcome).await?;
+            if messages.fails.is_none() {
+                self.ledger.push(sent);
+            }
+        }
+        Ok(())
+    }
+
+    async fn post(&mut self, messages: &Messages) {
+        for _ in 0..messages.count {
+            let sent = self.next_message(messages, &self.peer.user);
+            let Sent { conversation, id, body, .. } = &sent;
+            let post = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
+            let ack = self.peer.request("POST", "/v1/messages", &post.to_string()).await;
+            self.ledger.push(Sent { ack: Some(ack), ..sent });
+        }
+    }
+
+    fn next_message(&self, messages: &Messages, sender: &str) -> Sent {
+        let id = messages.id.clone().unwrap_or_else(|| self.ledger.next_id());
+        let body = messages.body.clone().unwrap_or_else(|| format!("{id}: grüße 🔥"));
+        Sent {
+            conversation: self.groups[messages.group.as_deref().unwrap_or(MAIN)],
+            sender: UserId::new(sender).unwrap(),
+            body: body.repeat(messages.repeat.unwrap_or(1)),
+            id,
+            ack: None,
+        }
+    }
+
+    fn count(&self, wanted: usize, pattern: &Value) -> Verdict {
+        let found = self.driver.trace.find(pattern).len();
+        if found == wanted { Ok(()) } else { Err(format!("{found} of {pattern}, not {wanted}")) }
+    }
+
+    async fn shown(&self, wanted: &[Value]) -> Verdict {
+        let change = json!({"event": ["message", "edited", "deleted", "reaction", "updated"]});
+        self.driver.trace.expect(wanted.len(), &change).await?;
+        let shown = self.driver.trace.find(&change);
+        match shown.iter().zip(wanted).find(|(shown, wanted)| !fits(shown, wanted)) {
+            Some((shown, wanted)) => Err(format!("{shown} stands in the place of {wanted}")),
+            None => self.count(wanted.len(), &change),
+        }
+    }
+
+    async fn check(&self) -> Verdict {
+        let (trace, Peer { edge, token, .. }) = (&self.driver.trace, &self.peer);
+        self.ledger.until_acked(trace).await?;
+        for conversation in self.groups.values() {
+            let history = http::history(edge, &conversation.to_string(), token).await;
+            let last = history.last().expect("a check needs a message");
+            let last = json!({"seq": last["seq"], "epoch": last["epoch"]});
+            let last = json!({"event": "message", "conversation": conversation, "payload": last});
+            trace.expect(1, &last).await?;
+            self.ledger.check(*conversation, &history, trace)?;
+        }
+        self.count(0, &json!([{"event": ["error", "closed"]}, {"state": {"storeFailed": true}}]))
+    }
+}
+
+impl Peer {
+    /// Asks again while the mesh says to come back later.
+    async fn request(&self, method: &str, path: &str, body: &str) -> Value {
+        let answer = eventually(path, || async {
+            let answer =
+                http::request(method, &self.edge, path, Some(&self.token), body.to_owned());
+            answer.await.ok().filter(|answer| !matches!(answer.status, 429 | 503))
+        })
+        .await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
+        answer.body
+    }
+}
+
+async fn token(mesh: &Mesh, tenant: &str, user: &str, ttl_s: u64) -> String {
+    let args = ["token", "--tenant", tenant, "--user", user, "--ttl", &ttl_s.to_string()];
+    must(&mut mesh.command(&args).into()).await.trim().to_owned()
+}

@@ -1,0 +1,93 @@
+//! What was sent in a lane, and the verdict of `conversation::invariants` on what came of it.
+
+use conversation::invariants::{Checker, Observed};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use wire::{ClientMsgId, ConversationId, Durability, Epoch, UserId};
+
+use crate::Verdict;
+use crate::trace::Trace;
+
+/// A message of the client or of the peer.
+pub(crate) struct Sent {
+    pub(crate) conversation: ConversationId,
+    pub(crate) sender: UserId,
+    pub(crate) id: String,
+    pub(crate) body: String,
+    /// The peer's. Those of the client stand in the trace.
+    pub(crate) ack: Option<Value>,
+}
+
+#[derive(Default)]
+pub(crate) struct Ledger(Vec<Sent>);
+
+impl Ledger {
+    pub(crate) fn push(&mut self, sent: Sent) {
+        self.0.push(sent);
+    }
+
+    pub(crate) fn next_id(&self) -> String {
+        format!("m{}", self.0.len() + 1)
+    }
+
+    /// Waits for the outcome of every send of the client. Each must be an ack.
+    pub(crate) async fn until_acked(&self, trace: &Trace) -> Verdict {
+        for Sent { id, .. } in self.0.iter().filter(|sent| sent.ack.is_none()) {
+            let outcome = json!({"event": ["acked", "failed"], "id": id});
+            trace.expect(1, &outcome).await?;
+            if let Some(code) = trace.find(&outcome)[0]["code"].as_str() {
+                return Err(format!("{id} failed with {code}"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Compares sends, acks, the mesh's history and what the client has shown.
+    pub(crate) fn check(
+        &self,
+        conversation: ConversationId,
+        history: &[Value],
+        trace: &Trace,
+    ) -> Verdict {
+        let mut checker = Checker::new();
+        if conversation.shard.durability == Durability::Region {
+            checker.may_fork(conversation);
+        }
+        for sent in self.0.iter().filter(|sent| sent.conversation == conversation) {
+            sent.tell(&mut checker, trace);
+        }
+        let shown = payloads(trace, &json!({"event": "message", "conversation": conversation}));
+        for (observer, messages) in [("history", history), ("client", &shown)] {
+            checker.complete(observer, conversation, 1);
+            for message in messages {
+                let message = serde_json::from_value(message.clone()).unwrap();
+                checker.observed(observer, conversation, &Observed::of_payload(&message).unwrap());
+            }
+        }
+        let report = checker.report();
+        if report.is_clean() && report.sent == history.len() as u64 {
+            return Ok(());
+        }
+        Err(format!("{} in history, {report}", history.len()))
+    }
+}
+
+impl Sent {
+    fn tell(&self, checker: &mut Checker, trace: &Trace) {
+        let id = ClientMsgId::new(&self.id).unwrap();
+        let is_peer = self.ack.is_some();
+        checker.sent(is_peer.into(), self.conversation, &self.sender, &id, &self.body);
+        let acks = payloads(trace, &json!({"event": "acked", "id": self.id}));
+        for ack in acks.iter().chain(&self.ack) {
+            let client::Ack { seq, ver, epoch, ts_ms, duplicate, .. } =
+                client::Ack::deserialize(ack).unwrap();
+            let (ver, epoch) = (ver.unwrap_or(0), Epoch(epoch));
+            let ack = wire::command::Ack { seq, ver, epoch, ts_ms, duplicate };
+            checker.acked(self.conversation, &self.sender, &id, &ack);
+        }
+    }
+}
+
+fn payloads(trace: &Trace, pattern: &Value) -> Vec<Value> {
+    trace.find(pattern).into_iter().map(|mut event| event["payload"].take()).collect()
+}

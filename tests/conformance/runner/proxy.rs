@@ -1,0 +1,243 @@
+//! The fault proxy between one client and every edge. It records frames, and harms those that a
+//! scenario names. It rewrites the edges' URLs in every answer, so no client slips past it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex};
+
+use futures_util::{SinkExt as _, StreamExt as _};
+use hearth_stories::mesh::Mesh;
+use net::{Net as _, OsNet};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+use tokio_tungstenite::WebSocketStream;
+use tokio_tungstenite::tungstenite::Message;
+use tokio_tungstenite::tungstenite::protocol::Role;
+
+use crate::trace::{Trace, fits};
+
+/// The wait that an injected refusal asks for.
+const RETRY_AFTER_MS: u64 = 200;
+
+type Stream = BufReader<net::Stream>;
+type Socket = WebSocketStream<Stream>;
+
+/// The state of the way between the client and all edges.
+#[derive(Clone, Copy, Default, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Line {
+    #[default]
+    Whole,
+    /// Open sockets break, and new ones too.
+    Cut,
+    /// Nothing is read from the edge.
+    Slow,
+}
+
+/// What happens to the next records that fit a pattern. `{"request": "POST"}` fits requests.
+#[derive(Clone, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Fault {
+    on: Value,
+    #[serde(rename = "do")]
+    action: Action,
+    times: usize,
+}
+
+#[derive(Clone, Copy, Debug, Deserialize, PartialEq, Eq)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    Drop,
+    Duplicate,
+    /// The frame is lost, and the socket breaks.
+    Cut,
+    /// The socket stays open at both ends and never carries anything again.
+    HalfOpen,
+    /// The proxy answers `rate_limited` in the edge's place.
+    Refuse,
+}
+
+/// Its sockets close when it is dropped.
+pub(crate) struct Proxy {
+    shared: Arc<Shared>,
+    _listeners: JoinSet<()>,
+}
+
+struct Shared {
+    trace: Trace,
+    /// By region: the edge's URL, and the proxy's.
+    urls: BTreeMap<String, (String, String)>,
+    line: watch::Sender<Line>,
+    faults: Mutex<Vec<Fault>>,
+}
+
+impl Proxy {
+    pub(crate) async fn start(mesh: &Mesh, trace: Trace) -> Self {
+        let (mut urls, mut listeners) = (BTreeMap::new(), Vec::new());
+        for region in mesh.regions() {
+            let listener = OsNet.listen(([127, 0, 0, 1], 0).into()).await.unwrap();
+            let own = format!("http://{}", listener.local_addr().unwrap());
+            listeners.push((listener, mesh.edge(&region)));
+            urls.insert(region.clone(), (mesh.edge(&region), own));
+        }
+        let shared = Arc::new(Shared {
+            trace,
+            urls,
+            line: watch::Sender::default(),
+            faults: Mutex::default(),
+        });
+        let tasks = listeners.into_iter().map(|(mut listener, edge)| {
+            let shared = shared.clone();
+            async move {
+                let mut connections = JoinSet::new();
+                while let Ok((client, _)) = listener.accept().await {
+                    connections.spawn(shared.clone().serve(BufReader::new(client), edge.clone()));
+                }
+            }
+        });
+        Self { _listeners: tasks.collect(), shared }
+    }
+
+    pub(crate) fn url(&self, region: &str) -> &str {
+        &self.shared.urls[region].1
+    }
+
+    /// A cut returns when every socket is closed.
+    pub(crate) async fn set(&self, line: Line) {
+        self.shared.line.send_replace(line);
+        if line == Line::Cut {
+            self.shared.line.closed().await;
+        }
+    }
+
+    pub(crate) fn add(&self, fault: Fault) {
+        self.shared.faults.lock().unwrap().push(fault);
+    }
+}
+
+impl Shared {
+    async fn serve(self: Arc<Self>, mut client: Stream, edge: String) {
+        // A cut line takes the request first: Node 20's first `fetch` misses an earlier close.
+        let Some(request) = read_http(&mut client).await else { return };
+        let mut line = self.line.subscribe();
+        tokio::select! {
+            biased;
+            _ = line.wait_for(|line| *line == Line::Cut) => {}
+            _ = self.exchange(client, request, &edge) => {}
+        }
+    }
+
+    /// Serves one request, which may be an upgrade. None: one end has gone.
+    async fn exchange(
+        &self,
+        mut client: Stream,
+        (head, body): (String, String),
+        edge: &str,
+    ) -> Option<()> {
+        if self.record(json!({"request": head.split(' ').next()})) == Some(Action::Refuse) {
+            let head = "HTTP/1.1 429 Too Many Requests\r\naccess-control-allow-origin: *\r\n";
+            let problem = json!({
+                "type": "about:blank", "title": "Rate limited", "status": 429,
+                "code": "rate_limited", "detail": "injected", "retry_after_ms": RETRY_AFTER_MS,
+            });
+            return answer(client, head, &problem.to_string()).await;
+        }
+        let address = edge.trim_start_matches("http://").parse().unwrap();
+        let mut edge = BufReader::new(OsNet.connect(address).await.ok()?);
+        edge.write_all(format!("{head}\r\n{body}").as_bytes()).await.ok()?;
+        let (head, body) = read_http(&mut edge).await?;
+        let status: u16 = head.split(' ').nth(1)?.parse().ok()?;
+        self.record(json!({"status": status}));
+        if status != 101 {
+            return answer(client, &head, &self.rewritten(&body)).await;
+        }
+        client.write_all(format!("{head}\r\n").as_bytes()).await.ok()?;
+        let client = Socket::from_raw_socket(client, Role::Server, None).await;
+        self.relay(client, Socket::from_raw_socket(edge, Role::Client, None).await).await
+    }
+
+    async fn relay(&self, mut client: Socket, mut edge: Socket) -> Option<()> {
+        let mut line = self.line.subscribe();
+        loop {
+            let is_slow = *line.borrow_and_update() == Line::Slow;
+            tokio::select! {
+                message = client.next() => self.pass("up", message?.ok()?, &mut client, &mut edge).await?,
+                message = edge.next(), if !is_slow => {
+                    self.pass("down", message?.ok()?, &mut edge, &mut client).await?;
+                }
+                _ = line.changed() => {}
+            }
+        }
+    }
+
+    async fn pass(
+        &self,
+        way: &str,
+        message: Message,
+        from: &mut Socket,
+        to: &mut Socket,
+    ) -> Option<()> {
+        let Message::Text(text) = &message else { return to.send(message).await.ok() };
+        let frame: Value = serde_json::from_str(text).expect("frames are JSON");
+        let message = if frame["type"] == "goaway" { self.rewritten(text).into() } else { message };
+        match self.record(json!({way: frame})) {
+            None => to.send(message).await.ok(),
+            Some(Action::Drop) => Some(()),
+            Some(Action::Duplicate) => {
+                to.send(message.clone()).await.and(to.send(message).await).ok()
+            }
+            Some(Action::Cut) => None,
+            Some(Action::HalfOpen) => std::future::pending().await,
+            Some(Action::Refuse) => {
+                let payload = json!({
+                    "code": "rate_limited", "message": "injected", "retry_after_ms": RETRY_AFTER_MS,
+                });
+                let error = json!({"type": "error", "re": frame["id"], "payload": payload});
+                from.send(error.to_string().into()).await.ok()
+            }
+        }
+    }
+
+    /// Adds a record to the trace, and says which fault it meets.
+    fn record(&self, mut record: Value) -> Option<Action> {
+        let mut faults = self.faults.lock().unwrap();
+        let fault = faults.iter_mut().find(|fault| fault.times > 0 && fits(&record, &fault.on));
+        let action = fault.map(|fault| {
+            fault.times -= 1;
+            record["fault"] = true.into();
+            fault.action
+        });
+        self.trace.push(record);
+        action
+    }
+
+    fn rewritten(&self, text: &str) -> String {
+        self.urls.values().fold(text.to_owned(), |text, (edge, own)| text.replace(edge, own))
+    }
+}
+
+/// The head without its empty line, and the body.
+async fn read_http(stream: &mut Stream) -> Option<(String, String)> {
+    let mut head = String::new();
+    while !head.ends_with("\r\n\r\n") {
+        stream.read_line(&mut head).await.ok().filter(|bytes| *bytes > 0)?;
+    }
+    head.truncate(head.len() - "\r\n".len());
+    let mut body = vec![0; head.lines().find_map(content_length).unwrap_or(0)];
+    stream.read_exact(&mut body).await.ok()?;
+    Some((head, String::from_utf8(body).ok()?))
+}
+
+/// Answers and closes. The body may have another length than the head says.
+async fn answer(mut client: Stream, head: &str, body: &str) -> Option<()> {
+    let head: String =
+        head.split_inclusive('\n').filter(|it| content_length(it).is_none()).collect();
+    let text = format!("{head}content-length: {}\r\nconnection: close\r\n\r\n{body}", body.len());
+    client.write_all(text.as_bytes()).await.ok()
+}
+
+fn content_length(line: &str) -> Option<usize> {
+    line.to_ascii_lowercase().strip_prefix("content-length:")?.trim().parse().ok()
+}
