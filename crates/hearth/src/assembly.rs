@@ -13,11 +13,13 @@ use core_region::{Consumers, Core, CoreOptions, FailoverError, FailoverReport, I
 
 use edge::{Edge, EdgeOptions, EdgeUrls, Site};
 use mesh::{Mesh, MeshOptions};
+use node::console::Action;
+use serde_json::{Value, json};
 use store::Store;
 use topology::World;
 use wire::{ConversationId, NodeId, NodeRole, TenantId, UserId};
 
-pub(crate) use verifier::verifier;
+pub(crate) use verifier::{fetch, verifier};
 
 use crate::api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus, ShardStatus};
 
@@ -68,7 +70,9 @@ pub(crate) enum Failing {
         /// Although something would be missing.
         accept_loss: bool,
     },
-    /// It serves that again.
+    /// Nothing yet: they ask what would be missing.
+    Preview,
+    /// It serves its own again.
     Back,
 }
 
@@ -155,10 +159,11 @@ impl Node {
         let id = region_of(world, region)?.id;
         let decided = match order {
             Failing::Over { accept_loss } => core.fail_over(id, accept_loss).await,
+            Failing::Preview => core.preview_failover(id).await,
             Failing::Back => core.fail_back(id).await,
         };
         let (decided, FailoverReport { zones, planned, shards }) = match decided {
-            Ok(decided) => (true, decided),
+            Ok(report) => (!matches!(order, Failing::Preview), report),
             Err(FailoverError::WouldLose { shards, .. }) => {
                 (false, FailoverReport { zones: vec![], planned: false, shards })
             }
@@ -215,6 +220,30 @@ impl Node {
             shard: placement.shard.to_string(),
             moves: placement.generation,
         })
+    }
+
+    /// Carries out a console's failover, failback or move.
+    ///
+    /// # Errors
+    /// As [`Node::fail`] and [`Node::move_conversation`]; and when a loss is not accepted.
+    pub(crate) async fn relocate(&self, world: &World, action: &Action) -> anyhow::Result<Value> {
+        let (region, order) = match *action {
+            Action::Failover { region, accept_loss } => (region, Failing::Over { accept_loss }),
+            Action::Failback(region) => (region, Failing::Back),
+            Action::Move { conversation, to } => {
+                let (id, to) = (conversation.to_string(), world.region_name(to));
+                return Ok(json!(self.move_conversation(world, &id, &to).await?));
+            }
+            ref other => bail!("{other:?} relocates nothing"),
+        };
+        let status = self.fail(world, &world.region_name(region), order).await?;
+        if !status.decided {
+            bail!(
+                "nothing has changed: {} is lost; bring it back, or accept the loss",
+                status.region
+            );
+        }
+        Ok(json!(status))
     }
 
     /// Ends the sessions of a tenant, or of one of its users.

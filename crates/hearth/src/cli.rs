@@ -7,7 +7,9 @@ use std::process::ExitCode;
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 
-use crate::commands::{admin, chat, check, conversation, region, replay, sessions, sim, token};
+use crate::commands::{
+    admin, chat, check, console, conversation, region, replay, sessions, sim, token,
+};
 use crate::local_mesh::up;
 use crate::runtime::wait_for;
 use crate::{node_process, out};
@@ -32,6 +34,7 @@ enum Command {
     Token(token::Options),
     Chat(chat::Options),
     Replay(replay::Options),
+    Console(console::Options),
     Region(region::RegionOptions),
     Conversation(conversation::Options),
     Sessions(sessions::Options),
@@ -89,6 +92,7 @@ impl Cli {
             Command::Token(options) => token::run(&options),
             Command::Chat(options) => chat::run(options),
             Command::Replay(options) => wait_for(replay::run(options)),
+            Command::Console(options) => wait_for(console::run(options)),
             Command::Region(options) => wait_for(region::region(options)),
             Command::Conversation(options) => wait_for(conversation::run(options)),
             Command::Sessions(options) => wait_for(sessions::run(options)),

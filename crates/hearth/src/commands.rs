@@ -4,6 +4,7 @@
 pub(crate) mod admin;
 pub(crate) mod chat;
 pub(crate) mod check;
+pub(crate) mod console;
 pub(crate) mod conversation;
 pub(crate) mod region;
 pub(crate) mod replay;

@@ -3,11 +3,12 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`cli`] | the command line: which command, with which options |
-//! | [`commands`] | the commands that people give: token, chat, replay, region, conversation, topology, sim, admin |
+//! | [`commands`] | the commands that people give: token, chat, replay, console, region, conversation, topology, sim, admin |
 //! | [`local_mesh`] | `up`: a whole mesh on this machine, and how the commands find it |
 //! | [`node_process`] | `core` and `edge`: one node of a real deployment |
 //! | [`api`] | what operators ask of either, and its client |
 //! | [`assembly`] | puts nodes together, for `up` and for `core` and `edge` |
+//! | [`status`], [`observation`] | how such a node stands: for `/status`, and for the console |
 //! | [`authority`] | the certificate authority of a mesh |
 //! | [`limits`] | the bounds of nodes, as files configure them |
 //! | [`text`], [`out`] | what others wrote; lines on stdout |
@@ -24,8 +25,11 @@ mod interrupt;
 mod limits;
 mod local_mesh;
 mod node_process;
+mod observation;
 mod out;
+mod pages;
 mod runtime;
+mod status;
 mod text;
 
 use std::process::ExitCode;

@@ -11,6 +11,7 @@
 //! | [`lifecycle`] | whether it starts, serves, drains or ends |
 //! | [`status`] | `/readyz` and `/status` |
 //! | [`operator`] | orders of operators |
+//! | [`console`], [`reports`] | the whole mesh as this node shows it, and how it asks the others |
 //! | [`origins`] | the web pages that may use an edge |
 //! | [`proxies`] | the proxies that an edge believes |
 //! | [`redis`] | the servers that keep the soft state of an edge's region |
@@ -23,6 +24,7 @@
 
 mod access;
 pub(crate) mod config;
+mod console;
 mod lifecycle;
 mod losses;
 mod operator;
@@ -31,6 +33,7 @@ mod peers;
 mod proxies;
 mod redis;
 mod reload;
+mod reports;
 mod site;
 mod status;
 pub(crate) mod store;
@@ -45,6 +48,7 @@ use ::store::scylla::Scylla;
 use anyhow::{Context as _, bail};
 use mesh::MeshOptions;
 use net::{Net, OsNet};
+use node::console::{Meters, Recorder};
 use node::{Addresses, Admin, AdminOptions, Operator as _, Signal, Signals, Steering, Tasks};
 use tokio::sync::watch;
 use wire::version::Features;
@@ -127,6 +131,7 @@ struct Shared {
     store: OnceLock<Scylla>,
     health: Arc<Health>,
     losses: Arc<Losses>,
+    recorder: Arc<Recorder>,
     /// An edge's keys.
     trust: Option<TrustAnchors>,
     tasks: Tasks,
@@ -182,6 +187,8 @@ impl Process {
         };
         let addresses = watch::Sender::new(Arc::new(site.addresses()?));
         let (node, tasks) = (OnceLock::new(), Tasks::new("process"));
+        let (world, now_ms) = (Arc::clone(&site.world), node::clock::unix_ms());
+        let recorder = Arc::new(Recorder::new(site.node.clone(), world, Meters::current(), now_ms));
         let shared = Shared {
             site,
             role,
@@ -191,6 +198,7 @@ impl Process {
             store: OnceLock::new(),
             health: Arc::default(),
             losses: Arc::default(),
+            recorder,
             trust,
             tasks,
         };
@@ -205,11 +213,14 @@ impl Process {
             .await
             .with_context(|| format!("[admin] bind: cannot listen on {bind}"))?;
         let token = config.token_file.as_deref().map(site::secret).transpose()?;
-        let steering = Steering { operator: Arc::new(self.clone()), token };
+        let console = Some(self.console(token.clone()));
+        let steering = Some(Steering { operator: Arc::new(self.clone()), token });
+        let mut hosts = config.hosts.clone();
+        hosts.push(self.shared.site.own.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());
         let (readiness, status) =
             (Arc::new(move || ready.readiness()), Arc::new(move || status.status()));
-        Ok(Admin::start(AdminOptions { listener, readiness, status, steering: Some(steering) })?)
+        Ok(Admin::start(AdminOptions { listener, readiness, status, steering, console, hosts })?)
     }
 
     /// Starts the node.
@@ -245,10 +256,11 @@ impl Process {
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("regions", regions);
-        if shared.node.set(node).is_err() {
+        if shared.node.set(node.clone()).is_err() {
             bail!("the node was started twice");
         }
         shared.lifecycle.begin();
+        self.start_reporting(node);
         self.tell_of_mesh();
         tracing::info!(node = %site.name, id = %site.node, region = %site.region, "started");
         Ok(())
@@ -302,6 +314,8 @@ impl Process {
             regional: redis::regional(&config.redis, &shared.site.world, shared.site.node.region)?,
             limits: config.limits.limits(),
             origins: Arc::new(move |origin| origins::allows(&more, &known.borrow(), origin)),
+            fetch: Some(crate::assembly::fetch),
+            web: crate::pages::chat(),
             dev_login: None,
             verifier: Arc::new(trust.verifier(&shared.site.world, &shared.site)?),
         };

@@ -1,7 +1,9 @@
 //! The admin endpoint: `/healthz` says that the process answers, `/readyz` whether it should get
 //! work and why not, `/status` how it stands, `/metrics` what it counts (Prometheus text); and what
-//! operators may ask of it ([`operator`]). It stands on a port of its own, for operators only.
+//! operators may ask of it ([`operator`]), and the [`console`]. It stands on a port of its own, for
+//! operators only.
 
+pub(crate) mod access;
 pub mod operator;
 
 use std::io;
@@ -9,15 +11,19 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::extract::connect_info::Connected;
 use axum::http::{StatusCode, header};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use serde::Serialize;
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
+use self::access::Caller;
 use self::operator::Steering;
+use crate::console::{self, Console};
 use crate::{Stopped, Tasks, telemetry};
 
 /// How often the samples of histograms are folded into their buckets when nobody scrapes.
@@ -52,6 +58,10 @@ pub struct AdminOptions {
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
     /// What it may be asked to do; none: nothing.
     pub steering: Option<Steering>,
+    /// The view of the whole mesh, if it has one.
+    pub console: Option<Arc<Console>>,
+    /// Names under which `/status` and the console answer, beside addresses and `localhost`.
+    pub hosts: Vec<String>,
 }
 
 /// A running admin endpoint. Dropped, it runs on until its runtime ends.
@@ -69,14 +79,8 @@ impl Admin {
     pub fn start(options: AdminOptions) -> io::Result<Self> {
         let addr = options.listener.local_addr()?;
         let tasks = Tasks::new("admin");
-        tasks.spawn(
-            "serve",
-            serve(
-                options.listener,
-                router(with_panics(options.readiness, &tasks), options.status, options.steering),
-                tasks.stopping(),
-            ),
-        );
+        let router = router(&options, &tasks);
+        tasks.spawn("serve", serve(options.listener, router, tasks.stopping()));
         tasks.spawn("upkeep", upkeep(tasks.stopping()));
         Ok(Self { addr, tasks })
     }
@@ -96,7 +100,8 @@ impl Admin {
 /// Serves a router on a listener of `net` until told to stop, then finishes the requests under way.
 /// For endpoints that operators and tools of the same machine use; what faces users is the edge's.
 pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
-    let served = axum::serve(Accepting(listener), router)
+    let service = router.into_make_service_with_connect_info::<Caller>();
+    let served = axum::serve(Accepting(listener), service)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await;
     if let Err(error) = served {
@@ -120,26 +125,25 @@ fn with_panics(
     })
 }
 
-fn router(
-    readiness: Arc<dyn Fn() -> Readiness + Send + Sync>,
-    status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
-    steering: Option<Steering>,
-) -> Router {
+/// Probes and scrapes come under any name, and so may the orders of [`operator`], which show a secret.
+fn router(options: &AdminOptions, tasks: &Tasks) -> Router {
     let handle = telemetry::metrics();
-    let router = Router::new()
+    let readiness = with_panics(Arc::clone(&options.readiness), tasks);
+    let status = Arc::clone(&options.status);
+    let console = options.console.clone().map(|it| console::routes::router(it, tasks.stopping()));
+    let views =
+        console.unwrap_or_default().route("/status", get(move || async move { Json(status()) }));
+    Router::new()
         .route("/healthz", get(|| async { "ok\n" }))
         .route("/readyz", get(move || async move { ready(readiness()) }))
-        .route("/status", get(move || async move { Json(status()) }))
         .route(
             "/metrics",
             get(move || async move {
                 ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], handle.render())
             }),
-        );
-    match steering {
-        Some(steering) => router.merge(operator::router(steering)),
-        None => router,
-    }
+        )
+        .merge(access::with_hosts(views, options.hosts.clone()))
+        .merge(options.steering.clone().map(operator::router).unwrap_or_default())
 }
 
 fn ready(readiness: Readiness) -> impl IntoResponse {
@@ -178,6 +182,12 @@ impl axum::serve::Listener for Accepting {
 
     fn local_addr(&self) -> io::Result<SocketAddr> {
         self.0.local_addr()
+    }
+}
+
+impl Connected<IncomingStream<'_, Accepting>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, Accepting>) -> Self {
+        Self(stream.remote_addr().ip())
     }
 }
 

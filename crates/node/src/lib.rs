@@ -8,12 +8,14 @@
 //! | [`Tasks`], [`Backoff`], [`retry`], [`clock`] | supervised tasks, attempts and the wall clock, from `runtime` |
 //! | [`signals`] | what the operating system asks of it |
 //! | [`admin`] | `/healthz`, `/readyz`, `/status`, `/metrics` on a port of its own; what operators may ask |
+//! | [`console`] | the whole mesh on that port, as a page and as JSON |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 pub mod addresses;
 pub mod admin;
 pub mod config;
+pub mod console;
 pub mod signals;
 pub mod telemetry;
 

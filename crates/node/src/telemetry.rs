@@ -9,6 +9,8 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde::Deserialize;
 use tracing_subscriber::EnvFilter;
 
+use crate::console::meters::Tap;
+
 pub use help::METRICS;
 
 /// The variable that filters logs, such as `info,hearth_mesh=debug`.
@@ -35,12 +37,15 @@ pub enum LogFormat {
 /// What strangers send in handshakes is no line of the log, unless somebody asks for it.
 const QUIET: &str = "rustls=off";
 
+/// Orders of operators are logged whatever the level.
+const AUDIT: &str = "audit=info";
+
 /// Sends logs to stderr. `default_filter` holds when [`FILTER_VARIABLE`] is not set; a part of
 /// either that is not a filter is left out, and said so. The first call of a process counts,
 /// further ones do nothing; returns whether this was it.
 pub fn init(format: LogFormat, default_filter: &str) -> bool {
     let wanted = std::env::var(FILTER_VARIABLE).unwrap_or_else(|_| default_filter.to_owned());
-    let filter = EnvFilter::builder().parse_lossy(format!("{QUIET},{wanted}"));
+    let filter = EnvFilter::builder().parse_lossy(format!("{QUIET},{AUDIT},{wanted}"));
     let lines = tracing_subscriber::fmt().with_env_filter(filter).with_writer(std::io::stderr);
     let installed = match format {
         LogFormat::Text => {
@@ -61,7 +66,7 @@ pub fn metrics() -> &'static PrometheusHandle {
             .expect("there are buckets")
             .build_recorder();
         let handle = recorder.handle();
-        if metrics::set_global_recorder(recorder).is_err() {
+        if metrics::set_global_recorder(Tap(recorder)).is_err() {
             tracing::warn!("metrics go to another recorder; this one stays empty");
         }
         for (name, help) in METRICS {

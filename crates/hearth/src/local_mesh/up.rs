@@ -7,6 +7,7 @@
 //! it by what [`data`] keeps.
 
 mod certificates;
+mod console;
 mod control;
 mod copy;
 mod data;
@@ -20,16 +21,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use ::node::admin::Readiness;
-use ::node::{Signals, Tasks};
+use ::node::{Admin, AdminOptions, Signals, Tasks};
 use anyhow::{Context as _, bail};
 use net::Net as _;
 use store::embedded::{Finding, OpenReport};
-use wire::{NodeId, NodeRole};
+use wire::{NodeId, NodeRole, RegionId};
 
 use self::data::Data;
 use self::material::{How, Material};
 use self::region::Region;
-use crate::assembly::panic_trouble;
+use crate::assembly::{Node, panic_trouble};
 use crate::limits::UpLimits;
 use crate::local_mesh::discovery::{DataDir, LocalMesh, LocalRegion, LocalTenant, Ready};
 use crate::out;
@@ -151,6 +152,7 @@ async fn serve(
     tasks.spawn("control", ::node::admin::serve(listener, router, tasks.stopping()));
     let (store, world) = (Arc::clone(&mesh.material.store), Arc::clone(&mesh.material.world));
     tasks.spawn("copies", copy::measure(store, world, tasks.stopping()));
+    let console = mesh.console(token.clone(), tasks.clone());
     for region in &mesh.regions {
         let bind = mesh.material.ports.admin(&region.about.name);
         let listener =
@@ -162,8 +164,9 @@ async fn serve(
             Readiness::unless(troubles)
         });
         let asked = Arc::clone(region);
-        let status = Arc::new(move || serde_json::json!(asked.status()));
-        ::node::Admin::start(::node::AdminOptions { listener, readiness, status, steering: None })?;
+        let status = Arc::new(move || asked.admin_status());
+        let (steering, console, hosts) = (None, Some(Arc::clone(&console)), Vec::new());
+        Admin::start(AdminOptions { listener, readiness, status, steering, console, hosts })?;
     }
     tokio::select! {
         served = mesh.wait_until_served() => served?,
@@ -253,6 +256,21 @@ impl LocalWorld {
         let found =
             self.regions.iter().find(|region| region.id == node.region && nodes.contains(node));
         found.cloned().with_context(|| format!("no node {node}; this mesh has: {}", known()))
+    }
+
+    /// One that runs, if possible in such a region.
+    fn a_core(&self, is_best: impl Fn(&Region) -> bool) -> anyhow::Result<Node> {
+        let (best, others): (Vec<_>, Vec<_>) =
+            self.regions.iter().partition(|region| is_best(region));
+        best.into_iter().chain(others).find_map(|region| region.a_core()).context("no core runs")
+    }
+
+    /// One of another region that shares a zone with this one, which may be lost.
+    fn core_beside(&self, region: RegionId) -> anyhow::Result<Node> {
+        let zones = || self.material.world.zones_of(region);
+        self.a_core(|other| {
+            other.id != region && zones().any(|zone| zone.regions.contains(&other.id))
+        })
     }
 
     fn tenants(&self) -> Vec<LocalTenant> {

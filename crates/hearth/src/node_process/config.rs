@@ -62,6 +62,9 @@ node::section! {
         /// Whoever shows what stands in this file, as a Bearer, may drain the node and reload it.
         /// Left out: nobody may, and signals remain. Only its owner may read the file.
         token_file: Option<PathBuf> = may(r#""admin.token""#),
+        /// Names under which people open /console/ and /status, beside IP addresses, localhost and
+        /// this node's host in nodes.toml. Other names are refused; probes and scrapes may use any.
+        hosts: Vec<String> = or("[]"),
     }
 }
 

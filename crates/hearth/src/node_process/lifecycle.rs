@@ -3,24 +3,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use serde::Serialize;
+pub(crate) use node::console::State;
 use tokio_util::sync::CancellationToken;
-
-/// What a node does for others.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-#[serde(rename_all = "lowercase")]
-pub(crate) enum State {
-    /// It is not there yet.
-    Starting,
-    /// It takes work.
-    Serving,
-    /// It gives away what it has.
-    Draining,
-    /// It has nothing any more, and takes nothing.
-    Drained,
-    /// The process ends.
-    Ending,
-}
 
 /// The state, and the token that cancels a drain.
 pub(crate) struct Lifecycle {

@@ -1,3 +1,5 @@
+mod console;
+
 use std::fs;
 use std::path::{Path, PathBuf};
 

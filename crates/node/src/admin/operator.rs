@@ -5,14 +5,15 @@
 use std::pin::Pin;
 use std::sync::Arc;
 
-use axum::extract::{Path, Query, Request, State};
-use axum::http::{StatusCode, header};
+use axum::extract::{ConnectInfo, Path, Query, Request, State};
+use axum::http::StatusCode;
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::post;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
-use sha2::{Digest, Sha256};
+
+use super::access::{self, Caller, problem};
 
 /// What a node does when it is asked.
 pub trait Operator: Send + Sync + 'static {
@@ -83,8 +84,7 @@ pub struct Steering {
 
 /// The routes.
 pub(super) fn router(steering: Steering) -> Router {
-    let token = steering.token.map(Sha256::digest);
-    Router::new()
+    let routes = Router::new()
         .route("/drain", post(drain))
         .route("/undrain", post(undrain))
         .route("/reload", post(reload))
@@ -92,33 +92,17 @@ pub(super) fn router(steering: Steering) -> Router {
         .route("/conversations/{id}/move/{region}", post(move_conversation))
         .route("/regions/{region}/failover", post(fail_over))
         .route("/regions/{region}/failback", post(fail_back))
-        .layer(middleware::from_fn(move |request, next| admit(token, request, next)))
-        .with_state(steering.operator)
+        .route_layer(middleware::from_fn(audit));
+    access::with_secret(routes, steering.token.as_deref()).with_state(steering.operator)
 }
 
-/// Compares digests, so that the time it takes tells nothing of the token.
-async fn admit(
-    token: Option<sha2::digest::Output<Sha256>>,
+async fn audit(
+    ConnectInfo(Caller(who)): ConnectInfo<Caller>,
     request: Request,
     next: Next,
 ) -> Response {
-    let Some(token) = token else {
-        let cure = "this node takes no orders here: name a file with a secret in [admin] token_file and restart it, or \
-                    use signals";
-        return problem(StatusCode::FORBIDDEN, cure);
-    };
-    let shown = request.headers().get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-    match shown.and_then(|shown| shown.strip_prefix("Bearer ")) {
-        Some(shown) if Sha256::digest(shown) == token => next.run(request).await,
-        _ => problem(
-            StatusCode::UNAUTHORIZED,
-            "show the secret of [admin] token_file as Authorization: Bearer",
-        ),
-    }
-}
-
-fn problem(status: StatusCode, message: &str) -> Response {
-    (status, Json(serde_json::json!({ "message": message }))).into_response()
+    tracing::info!(target: "audit", what = %request.uri(), %who, "order.started");
+    next.run(request).await
 }
 
 async fn drain(State(operator): State<Arc<dyn Operator>>) -> Response {

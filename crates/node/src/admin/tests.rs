@@ -20,8 +20,15 @@ async fn started_with(
 ) -> Admin {
     let listener = net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let status = Arc::new(|| serde_json::json!({"node": "eu-west/core/1"}));
-    Admin::start(AdminOptions { listener, readiness: Arc::new(readiness), status, steering })
-        .unwrap()
+    Admin::start(AdminOptions {
+        listener,
+        readiness: Arc::new(readiness),
+        status,
+        steering,
+        console: None,
+        hosts: Vec::new(),
+    })
+    .unwrap()
 }
 
 async fn fetch(admin: &Admin, path: &str) -> (u16, String) {

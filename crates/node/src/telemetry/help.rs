@@ -32,6 +32,7 @@ pub const METRICS: &[(&str, &str)] = &[
         "hearth_conversations_replayed_total",
         "Conversations that were loaded from their changes, because rows were void",
     ),
+    ("hearth_edge_ack_seconds", "From a message at this edge to its acknowledgement, by home"),
     ("hearth_edge_behind_total", "Sessions that were too slow for the events of a conversation"),
     ("hearth_edge_closes_total", "Sessions that the edge has closed, by close code"),
     (
@@ -42,11 +43,16 @@ pub const METRICS: &[(&str, &str)] = &[
     ("hearth_edge_connections_refused_total", "Connections that were refused, by reason"),
     ("hearth_edge_delay_seconds", "How long work of this edge waits for its turn, at least"),
     (
+        "hearth_edge_deliver_seconds",
+        "From the ordering of a message to its arrival at this edge, by home",
+    ),
+    (
         "hearth_edge_forks_total",
         "Conversations that clients were told anew, because a lost region had another history",
     ),
     ("hearth_edge_home_unavailable_total", "Requests that no home answered in time"),
     ("hearth_edge_http_connections", "Connections of clients"),
+    ("hearth_edge_key_fetches_total", "Fetches of the keys of identity providers, by outcome"),
     ("hearth_edge_late_attaches_total", "Sessions that began before all their homes had answered"),
     ("hearth_edge_links", "Shards to whose owners this edge has a way"),
     ("hearth_edge_moved_total", "Moves of conversations that this edge has followed"),

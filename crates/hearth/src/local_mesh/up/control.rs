@@ -1,7 +1,6 @@
 //! The control API of the local mesh: what `hearth region` and its like ask. See [`crate::api`] for
 //! the requests.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use axum::extract::{Path, Query, Request, State};
@@ -18,7 +17,7 @@ use super::region::Region;
 use crate::api::{
     ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus,
 };
-use crate::assembly::{Failing, Node};
+use crate::assembly::Failing;
 
 /// The routes, behind the token.
 pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
@@ -90,7 +89,7 @@ async fn move_conversation(
 ) -> Result<Json<MoveStatus>, Problem> {
     let to = mesh.region(&region).map_err(not_found)?;
     // Its own core knows the way as well as any other; of one that does not run, any will do.
-    let core = a_core(&mesh, |other| other.id == to.id)?;
+    let core = mesh.a_core(|other| other.id == to.id).map_err(conflict)?;
     let world = Arc::clone(&mesh.material.world);
     to_the_end(async move { core.move_conversation(&world, &id, &region).await }).await.map(Json)
 }
@@ -142,19 +141,9 @@ async fn fail(
     order: Failing,
 ) -> Result<Json<FailoverStatus>, Problem> {
     let region = mesh.region(&name).map_err(not_found)?;
-    // One of a region that shares a zone with it, and is not the one that may be lost.
-    let zones = |id| mesh.material.world.zones_of(id).map(|zone| zone.id).collect::<BTreeSet<_>>();
-    let ours = zones(region.id);
-    let core = a_core(mesh, |other| other.id != region.id && !zones(other.id).is_disjoint(&ours))?;
+    let core = mesh.core_beside(region.id).map_err(conflict)?;
     let world = Arc::clone(&mesh.material.world);
     to_the_end(async move { core.fail(&world, &name, order).await }).await.map(Json)
-}
-
-/// One that runs, if possible in such a region.
-fn a_core(mesh: &LocalWorld, is_best: impl Fn(&Region) -> bool) -> Result<Node, Problem> {
-    let (best, others): (Vec<_>, Vec<_>) = mesh.regions.iter().partition(|region| is_best(region));
-    let core = best.into_iter().chain(others).find_map(|region| region.a_core());
-    core.ok_or_else(|| conflict(anyhow::anyhow!("no core runs")))
 }
 
 /// Does it to the end, and says how the region is then.

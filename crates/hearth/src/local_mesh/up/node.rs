@@ -5,13 +5,17 @@ use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
 
+use ::node::console::{Meters, Recorder, State};
+use ::node::{Readiness, clock};
 use anyhow::Context as _;
 use mesh::MeshOptions;
 use tokio::runtime::{Builder, Runtime};
 use wire::{NodeId, NodeRole};
 
+use super::copy;
 use super::material::Material;
-use crate::assembly::{CorePlan, EdgePlan, Node, PartPlan, Plan};
+use crate::assembly::{CorePlan, EdgePlan, Node, Part, PartPlan, Plan};
+use crate::observation;
 
 /// A killed node's sockets are closed within this; longer, and a restart takes other ports.
 const KILL_WAIT: Duration = Duration::from_secs(5);
@@ -23,6 +27,7 @@ const STOP_WAIT: Duration = Duration::from_secs(5);
 /// A running node.
 pub(super) struct RunningNode {
     pub(super) node: Node,
+    pub(super) recorder: Arc<Recorder>,
     runtime: Option<Runtime>,
     material: Arc<Material>,
 }
@@ -35,7 +40,10 @@ impl RunningNode {
     pub(super) fn start(material: &Arc<Material>, id: NodeId) -> anyhow::Result<Self> {
         let nodes = material.world.nodes().len();
         let cores = thread::available_parallelism().map_or(1, usize::from);
+        let (world, meters) = (Arc::clone(&material.world), Arc::<Meters>::default());
+        let recorder = Arc::new(Recorder::new(id.clone(), world, meters.clone(), clock::unix_ms()));
         let runtime = Builder::new_multi_thread()
+            .on_thread_start(move || meters.attach_thread())
             .worker_threads((cores / nodes).max(1))
             .thread_name(id.to_string())
             .enable_all()
@@ -43,11 +51,12 @@ impl RunningNode {
             .context("a runtime")?;
         let plan = plan(material, &id)?;
         let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {id}"))?;
+        runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(material)));
         if id.role == NodeRole::Edge {
             let url = material.edge_url(&id);
             material.open_edges.lock().unwrap_or_else(PoisonError::into_inner).insert(id, url);
         }
-        Ok(Self { node, runtime: Some(runtime), material: Arc::clone(material) })
+        Ok(Self { node, recorder, runtime: Some(runtime), material: Arc::clone(material) })
     }
 
     /// Drops its tasks and sockets where they stand, as the death of its process would. Blocks as
@@ -86,6 +95,32 @@ impl RunningNode {
     }
 }
 
+/// Ends with the node's runtime.
+async fn record(node: Node, recorder: Arc<Recorder>, material: Arc<Material>) {
+    let health = || {
+        let copy = copy::status(&material.store, node.id.region);
+        let of_store =
+            copy.and_then(|copy| copy.trouble).filter(|_| node.id.role == NodeRole::Core);
+        let (state, mut troubles) = (state(&node), node.troubles());
+        troubles.extend(of_store.map(|why| format!("store: {why}")));
+        (state, Readiness { ready: troubles.is_empty() && !state.is_leaving(), reasons: troubles })
+    };
+    observation::record(&node, &recorder, health).await;
+}
+
+/// What a node of the local mesh does for others.
+pub(super) fn state(node: &Node) -> State {
+    let (is_draining, is_through) = match &node.part {
+        Part::Core(core) => (core.status().draining, core.is_drained()),
+        Part::Edge(edge) => (edge.status().draining, node.sessions() == Some(0)),
+    };
+    match (is_draining, is_through) {
+        (false, _) => State::Serving,
+        (true, false) => State::Draining,
+        (true, true) => State::Drained,
+    }
+}
+
 fn plan(material: &Arc<Material>, id: &NodeId) -> anyhow::Result<Plan> {
     let net = material.net(id.region);
     let mut mesh =
@@ -109,6 +144,8 @@ fn plan(material: &Arc<Material>, id: &NodeId) -> anyhow::Result<Plan> {
                 limits: material.limits.edge.clone(),
                 verifier: Arc::clone(&material.verifier),
                 origins: Arc::new(|_| true),
+                fetch: Some(crate::assembly::fetch),
+                web: crate::pages::chat(),
                 dev_login: Some(material.dev.clone()),
             };
             PartPlan::Edge(EdgePlan {

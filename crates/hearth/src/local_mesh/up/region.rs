@@ -3,15 +3,20 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use ::node::Readiness;
+use ::node::console::{Cursor, Report, State};
 use anyhow::{Context as _, bail};
+use serde_json::{Value, json};
 use wire::{NodeId, NodeRole, RegionId};
 
 use super::copy;
 use super::material::Material;
-use super::node::RunningNode;
+use super::node::{RunningNode, state};
 use crate::api::{NodeStatus, RegionState, RegionStatus};
 use crate::assembly::Node;
 use crate::local_mesh::discovery::LocalRegion;
+use crate::observation;
+use crate::status::Status;
 
 /// Sessions of a draining edge are asked to leave over this time.
 const DRAIN_WINDOW: Duration = Duration::from_secs(2);
@@ -237,6 +242,42 @@ impl Region {
         let now = self.now();
         let nodes = now.nodes.iter().map(|running| &running.node);
         nodes.filter(|node| node.id.role == NodeRole::Edge).cloned().collect()
+    }
+
+    /// What one of its nodes tells the console; none when that does not run here.
+    pub(super) fn report(&self, id: &NodeId, cursor: Cursor) -> Option<Report> {
+        let now = self.now();
+        let running = now.nodes.iter().find(|running| running.node.id == *id)?;
+        Some(running.recorder.report(cursor, observation::presence(&running.node)))
+    }
+
+    /// `/status` of its admin listener: that of one node, a running core if there is one, and
+    /// beside it the fields of the region.
+    pub(super) fn admin_status(&self) -> Value {
+        let (world, region) = (&self.material.world, self.status());
+        let running: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
+        let find = |id: &NodeId| running.iter().find(|node| node.id == *id);
+        let own = world.nodes().into_iter().filter(|id| id.region == self.id);
+        let shown = own.min_by_key(|id| (find(id).is_none(), id.role != NodeRole::Core));
+        let Some(id) = shown else { return json!(region) };
+        let node = find(&id);
+        let health = (node.map_or(State::Starting, state), Readiness::unless(self.troubles()));
+        let mut status = Status::of(world, &id, node, health);
+        status.store_troubles =
+            region.store.as_ref().map(|copy| Vec::from_iter(copy.trouble.clone()));
+        if let Some(node) = node {
+            let living = node.mesh.membership().borrow().clone();
+            let missing = world.nodes().into_iter().filter(|peer| !living.is_alive(peer));
+            status.peers_missing = missing.map(|peer| world.name_of(&peer)).collect();
+        }
+        let (mut status, region) = (json!(status), json!(region));
+        for field in ["name", "zones", "nodes", "store", "cut_from"] {
+            status[field] = region[field].clone();
+        }
+        if node.is_none() {
+            status["state"] = json!(RegionState::Killed);
+        }
+        status
     }
 
     pub(super) fn status(&self) -> RegionStatus {

@@ -1,0 +1,90 @@
+//! `hearth console`: where the console is, and the secret that its orders need. The secret never
+//! goes into the URL: browsers and process lists keep that.
+
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
+use std::process::{Command, Stdio};
+
+use anyhow::Context as _;
+use serde_json::json;
+
+use crate::api::client::Control;
+use crate::local_mesh::discovery::{DataDir, LocalMesh};
+use crate::out;
+
+/// The SRE console: print its URL and the secret for orders, and open it on a desktop
+#[derive(clap::Args, Debug)]
+#[command(after_help = "Examples:\n  hearth console\n  hearth console --admin \
+                        http://10.0.0.7:9400 --token-file /etc/hearth/admin.token")]
+pub(crate) struct Options {
+    /// Of a real deployment: the admin endpoint of any node
+    #[arg(long, value_name = "URL", value_parser = web_address)]
+    admin: Option<String>,
+    /// The file with the secret that this node was given as [admin] token_file
+    #[arg(long, value_name = "FILE", requires = "admin")]
+    token_file: Option<PathBuf>,
+    /// Open no browser
+    #[arg(long)]
+    no_open: bool,
+    /// Print one JSON object, and open no browser
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    data: DataDir,
+}
+
+/// Prints both.
+///
+/// # Errors
+/// When no local mesh runs, or the secret cannot be read.
+pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
+    let (admin, secret) = locate(&options).await?;
+    let url = format!("{admin}/console/");
+    if options.json {
+        return Ok(out::json(&json!({ "url": url, "secret": secret }))?);
+    }
+    out::line(format_args!("console  {url}"))?;
+    if let Some(secret) = secret {
+        out::line(format_args!("secret   {secret}"))?;
+    }
+    if !options.no_open && std::io::stdout().is_terminal() {
+        open(&url);
+    }
+    Ok(())
+}
+
+/// An admin endpoint, and its secret.
+async fn locate(options: &Options) -> anyhow::Result<(String, Option<String>)> {
+    if let Some(admin) = &options.admin {
+        let Some(file) = &options.token_file else { return Ok((admin.clone(), None)) };
+        let secret = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+        return Ok((admin.clone(), Some(secret.trim().to_owned())));
+    }
+    let dir = options.data.path()?;
+    // The record of a mesh outlives `kill -9`: ask whether it runs.
+    Control::open(&dir)?.regions().await?;
+    let mesh = LocalMesh::find(&dir)?;
+    let region = mesh.regions.first().context("the mesh has no region")?;
+    Ok((region.admin.clone(), Some(mesh.control_token)))
+}
+
+fn web_address(text: &str) -> Result<String, &'static str> {
+    let is_web = text.starts_with("http://") || text.starts_with("https://");
+    is_web
+        .then(|| text.trim_end_matches('/').to_owned())
+        .ok_or("must begin with http:// or https://")
+}
+
+fn open(url: &str) {
+    let has_display =
+        ["DISPLAY", "WAYLAND_DISPLAY"].iter().any(|it| std::env::var_os(it).is_some());
+    let opener = match std::env::consts::OS {
+        "macos" => "open",
+        _ if has_display => "xdg-open",
+        _ => return,
+    };
+    let opened = Command::new(opener).arg(url).stdout(Stdio::null()).stderr(Stdio::null()).spawn();
+    if let Err(error) = opened {
+        out::note(format_args!("cannot start {opener} ({error}); open the URL in a browser"));
+    }
+}

@@ -1,0 +1,99 @@
+//! Shows a running node to its [`Recorder`], in a process of its own and in `hearth up` alike.
+
+use std::time::Duration;
+
+use core_region::{FollowerStatus, ShardStatus};
+use node::Readiness;
+use node::clock::unix_ms;
+use node::console::{Follower, Link, Observation, Presence, Recorder, Shard, Stage, State};
+use tokio::time::{Instant, timeout};
+
+use crate::assembly::{Node, Part};
+
+/// Takeovers follow a change of members within this time.
+const UNSETTLED: Duration = Duration::from_secs(5);
+/// Between two looks during that time, so that the timeline has their order right.
+const UNSETTLED_INTERVAL_MS: u64 = 100;
+const INTERVAL_MS: u64 = 1_000;
+
+/// Looks at the node for as long as its mesh runs.
+pub(crate) async fn record(
+    node: &Node,
+    recorder: &Recorder,
+    health: impl Fn() -> (State, Readiness),
+) {
+    let mut membership = node.mesh.membership();
+    let mut changed = Instant::now();
+    loop {
+        recorder.observe(observe(Some(node), health()), unix_ms());
+        let interval_ms =
+            if changed.elapsed() < UNSETTLED { UNSETTLED_INTERVAL_MS } else { INTERVAL_MS };
+        // On the full second, so that the samples of all nodes cover the same time.
+        let pause = Duration::from_millis(interval_ms - unix_ms() % interval_ms);
+        match timeout(pause, membership.changed()).await {
+            Ok(Ok(())) => changed = Instant::now(),
+            Ok(Err(_)) => return,
+            Err(_) => {}
+        }
+    }
+}
+
+/// `node` is none while it starts.
+pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness)) -> Observation {
+    let (version, Readiness { ready, reasons }) = (env!("CARGO_PKG_VERSION").into(), readiness);
+    let mut now = Observation { version, state, ready, reasons, ..Observation::default() };
+    let Some(node) = node else { return now };
+    now.members = node.mesh.membership().borrow().nodes.keys().cloned().collect();
+    now.links = links(node);
+    now.sessions = node.sessions();
+    if let Part::Core(core) = &node.part {
+        let status = core.status();
+        now.shards = status.shards.iter().filter_map(shard).collect();
+        now.followers = status.followers.iter().filter_map(follower).collect();
+        now.failed_over = core.failed_over();
+    }
+    now
+}
+
+/// Of an edge.
+pub(crate) fn presence(node: &Node) -> Option<Presence> {
+    let Part::Edge(edge) = &node.part else { return None };
+    let [online, away, dnd] = edge.presence_counts();
+    Some(Presence { online, away, dnd })
+}
+
+fn links(node: &Node) -> Vec<Link> {
+    let far = node.mesh.links().into_iter().filter(|link| link.peer.region != node.id.region);
+    let links = far.map(|link| Link {
+        to: link.peer.region,
+        rtt_us: link.rtt.filter(|_| link.up).and_then(|rtt| rtt.as_micros().try_into().ok()),
+        relayed_via: link.relayed_via.map(|via| via.region),
+    });
+    let mut links: Vec<_> = links.collect();
+    links.sort_by_key(|link| (link.to, link.rank()));
+    links.dedup_by_key(|link| link.to);
+    links
+}
+
+fn shard(status: &ShardStatus) -> Option<Shard> {
+    let stage = match status.stage {
+        core_region::Stage::Starting | core_region::Stage::Elsewhere => return None,
+        core_region::Stage::Claiming => Stage::Claiming,
+        core_region::Stage::Serving => Stage::Serving,
+        core_region::Stage::HandingOver => Stage::HandingOver,
+    };
+    Some(Shard {
+        shard: status.shard,
+        stage,
+        epoch: status.epoch,
+        committed: status.committed.checked_sub(1),
+        projected: status.projected.checked_sub(1),
+        forks: status.forks,
+        since_ms: None,
+    })
+}
+
+fn follower(status: &FollowerStatus) -> Option<Follower> {
+    let FollowerStatus { shard, next, committed, last_ts_ms, serves } = *status;
+    (!serves).then_some(Follower { shard, lacks: committed.saturating_sub(next), last_ts_ms })
+}

@@ -1,0 +1,222 @@
+//! `/status`: one shape for a node, in a process of its own and in `hearth up`.
+
+use conversation::overload::Work;
+use core_region::Stage;
+use node::Readiness;
+use node::console::State;
+use serde::Serialize;
+use topology::World;
+use wire::{NodeId, NodeRole};
+
+use crate::assembly::{Node, Part};
+
+/// `GET /status`.
+#[derive(Debug, Serialize)]
+pub(crate) struct Status {
+    /// What people call it, such as `eu-west/core/1`.
+    node: String,
+    /// What it is called inside, such as `r1/core/1`.
+    id: String,
+    region: String,
+    role: NodeRole,
+    version: &'static str,
+    /// Of its world, as other nodes compare it.
+    world: String,
+    state: State,
+    /// Whether it gives away what it has, or has done so.
+    draining: bool,
+    ready: bool,
+    reasons: Vec<String>,
+    /// Other nodes that are alive.
+    peers_up: Vec<Peer>,
+    /// Nodes of `nodes.toml` that are not.
+    pub(crate) peers_missing: Vec<String>,
+    /// Every shard that it serves or may have to serve; for cores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shards: Option<Vec<Shard>>,
+    /// What does not work in its store; for cores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) store_troubles: Option<Vec<String>>,
+    /// The single-region shards of other regions that it replicates; for cores.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    replication: Option<Vec<Replica>>,
+    /// Open sessions; for edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    sessions: Option<u64>,
+    /// What it leaves undone, because it is late with its work; for edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    shed: Option<Vec<&'static str>>,
+    /// The shards that it has asked so far; for edges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    links: Option<Vec<Link>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Peer {
+    node: String,
+    draining: bool,
+    /// Names, with commas between; numbers of features that this program does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    features: Option<String>,
+    /// Its round trip, if there is a direct link.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    rtt_ms: Option<f64>,
+}
+
+#[derive(Debug, Serialize)]
+struct Shard {
+    shard: String,
+    /// `starting`, `elsewhere`, `claiming`, `serving` or `handing-over`.
+    stage: &'static str,
+    /// Who serves it, as far as this core knows.
+    owner: Option<String>,
+    /// The last term in which this core served it; 0 if it never did.
+    epoch: u64,
+    /// The highest slot that this core has acknowledged; none when nothing was.
+    committed: Option<u64>,
+    /// The highest slot that it has projected.
+    projected: Option<u64>,
+    /// What it leaves undone there, because requests wait too long.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    shed: Vec<&'static str>,
+    /// Lost regions that still hold what is to be salvaged of it.
+    #[serde(skip_serializing_if = "is_zero")]
+    forks: usize,
+}
+
+#[derive(Debug, Serialize)]
+struct Replica {
+    shard: String,
+    /// Acknowledged frames that are not here yet, or not projected.
+    lag_frames: u64,
+    /// When the last one that is here was ordered, milliseconds since 1970; none: none so far.
+    last_ts_ms: Option<u64>,
+}
+
+#[derive(Debug, Serialize)]
+struct Link {
+    shard: String,
+    owner: Option<String>,
+    /// Requests without an answer.
+    pending: usize,
+    /// Conversations watched.
+    watched: usize,
+}
+
+impl Status {
+    /// `node` is none while it does not run. The caller adds missing peers and store troubles.
+    pub(crate) fn of(
+        world: &World,
+        id: &NodeId,
+        node: Option<&Node>,
+        (state, Readiness { ready, reasons }): (State, Readiness),
+    ) -> Self {
+        Self {
+            node: world.name_of(id),
+            id: id.to_string(),
+            region: world.region_name(id.region),
+            role: id.role,
+            version: env!("CARGO_PKG_VERSION"),
+            world: format!("{:016x}", digest(node, world)),
+            state,
+            draining: state.is_leaving(),
+            ready,
+            reasons,
+            peers_up: node.map(|node| peers_up(world, node)).unwrap_or_default(),
+            peers_missing: Vec::new(),
+            shards: node.and_then(|node| shards(world, node)),
+            store_troubles: None,
+            replication: node.and_then(replication),
+            sessions: node.and_then(Node::sessions),
+            shed: node.and_then(shed),
+            links: node.and_then(|node| links(world, node)),
+        }
+    }
+}
+
+fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
+    let membership = node.mesh.membership().borrow().clone();
+    let links = node.mesh.links();
+    let rtt = |id: &NodeId| {
+        links.iter().find(|link| link.peer == *id && link.up).and_then(|link| link.rtt)
+    };
+    let features = |id: &NodeId| {
+        let link = links.iter().find(|link| link.peer == *id);
+        link.and_then(|link| link.features.as_ref()).map(ToString::to_string)
+    };
+    let others = membership.nodes.iter().filter(|(id, _)| **id != node.id);
+    let seen = others.map(|(id, state)| Peer {
+        node: world.name_of(id),
+        draining: state.draining,
+        features: features(id),
+        rtt_ms: rtt(id).map(|rtt| rtt.as_secs_f64() * 1000.0),
+    });
+    seen.collect()
+}
+
+fn shards(world: &World, node: &Node) -> Option<Vec<Shard>> {
+    let Part::Core(core) = &node.part else { return None };
+    let shards = core.status().shards.into_iter().map(|shard| Shard {
+        shard: shard.shard.to_string(),
+        stage: stage(shard.stage),
+        owner: shard.owner.as_ref().map(|owner| world.name_of(owner)),
+        epoch: shard.epoch,
+        committed: shard.committed.checked_sub(1),
+        projected: shard.projected.checked_sub(1),
+        shed: names(shard.shed),
+        forks: shard.forks,
+    });
+    Some(shards.collect())
+}
+
+fn links(world: &World, node: &Node) -> Option<Vec<Link>> {
+    let Part::Edge(edge) = &node.part else { return None };
+    let links = edge.status().links.into_iter().map(|link| Link {
+        shard: link.shard.to_string(),
+        owner: link.owner.as_ref().map(|owner| world.name_of(owner)),
+        pending: link.pending,
+        watched: link.watched,
+    });
+    Some(links.collect())
+}
+
+/// Of the world as the node tells it to others, or will.
+fn digest(node: Option<&Node>, world: &World) -> u64 {
+    node.map_or_else(|| world.claim(), |node| node.mesh.world()).digest
+}
+
+fn shed(node: &Node) -> Option<Vec<&'static str>> {
+    let Part::Edge(edge) = &node.part else { return None };
+    Some(names(edge.status().shed))
+}
+
+fn names(shed: &[Work]) -> Vec<&'static str> {
+    shed.iter().map(|work| work.name()).collect()
+}
+
+/// A core that serves a shard does not replicate it.
+fn replication(node: &Node) -> Option<Vec<Replica>> {
+    let Part::Core(core) = &node.part else { return None };
+    let followers = core.status().followers.into_iter().filter(|follower| !follower.serves);
+    let followers = followers.map(|follower| Replica {
+        shard: follower.shard.to_string(),
+        lag_frames: follower.committed.saturating_sub(follower.next),
+        last_ts_ms: follower.last_ts_ms,
+    });
+    Some(followers.collect())
+}
+
+#[expect(clippy::trivially_copy_pass_by_ref, reason = "what serde asks for")]
+fn is_zero(count: &usize) -> bool {
+    *count == 0
+}
+
+fn stage(stage: Stage) -> &'static str {
+    match stage {
+        Stage::Starting => "starting",
+        Stage::Elsewhere => "elsewhere",
+        Stage::Claiming => "claiming",
+        Stage::Serving => "serving",
+        Stage::HandingOver => "handing-over",
+    }
+}

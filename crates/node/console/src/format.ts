@@ -1,0 +1,22 @@
+// Numbers and times as the console writes them. Times are UTC, like those in the logs.
+
+export const NONE = "–";
+type Maybe = number | null | undefined;
+
+const grouped = new Intl.NumberFormat("en", { maximumFractionDigits: 1 });
+
+export const count = (value: Maybe) => (value == null ? NONE : grouped.format(value));
+export const plural = (n: number, noun: string) => `${count(n)} ${noun}${n === 1 ? "" : "s"}`;
+export const sum = (values: Maybe[]) => values.reduce<number>((all, n) => all + (n ?? 0), 0);
+
+/** A peer may send a number that is no date. */
+export const clock = (ms: Maybe) => new Date(ms ?? Number.NaN).toJSON()?.slice(11, 19) ?? NONE;
+
+export function duration(ms: Maybe): string {
+  if (ms == null) return NONE;
+  if (ms < 1_000) return `${count(ms < 10 ? Math.max(ms, 0) : Math.round(ms))} ms`;
+  if (ms < 120_000) return `${count(ms / 1_000)} s`;
+  return ms < 7_200_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
+}
+
+export const age = (thenMs: Maybe, nowMs: number) => duration(thenMs && nowMs - thenMs);

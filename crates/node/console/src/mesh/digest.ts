@@ -1,0 +1,104 @@
+// Many nodes see the same thing. These pure functions make one line of it, and one incident of a loss.
+
+import { plural } from "../format.ts";
+import type { MeshEvent } from "./types.ts";
+
+/** Like events within this time are one line. */
+const TOGETHER_MS = 10_000;
+/** The cause and the effects of a loss are looked for this far from its detection. */
+const INCIDENT_MS = 60_000;
+
+export interface Line {
+  first: MeshEvent;
+  all: MeshEvent[];
+}
+
+/** Takes events oldest first, and gives lines newest first. */
+export function lines(events: MeshEvent[]): Line[] {
+  const open = new Map<string, Line>();
+  const result: Line[] = [];
+  for (const event of events) {
+    const key = event.order ? `${event.id}` : `${event.kind} ${event.region}`;
+    const line = open.get(key);
+    if (line && belongs(event, line)) line.all.push(event);
+    else {
+      const next = { first: event, all: [event] };
+      open.set(key, next);
+      result.push(next);
+    }
+  }
+  return result.reverse();
+}
+
+/** A node that says the same again has seen it happen again. */
+function belongs(event: MeshEvent, { first, all }: Line): boolean {
+  const isRepeat = all.some(({ node, text }) => node === event.node && text === event.text);
+  return event.at_ms - first.at_ms < TOGETHER_MS && !isRepeat;
+}
+
+export function summary({ first, all }: Line): string {
+  const different = new Set(all.map((event) => event.shard ?? event.text)).size;
+  const [family, what = ""] = first.kind.split(".");
+  if (different === 1) return first.text;
+  const shards = `${plural(different, "shard")} of ${first.region}`;
+  const regions = [...new Set(all.map(({ node }) => node.split("/")[0]))].join(", ");
+  switch (family) {
+    case "shard":
+      return `${shards} ${what.replace("-", " ")} in ${regions}`;
+    case "salvage":
+      return `salvage of ${shards} is ${what}`;
+    case "node":
+      return `${different} nodes of ${first.region} are ${what}`;
+    case "link":
+      return `${different} links to ${first.region} are ${what}`;
+    case "ack":
+      return longestPause(all)?.text ?? first.text;
+    default:
+      return `${first.text}, and ${different - 1} more`;
+  }
+}
+
+function longestPause(events: MeshEvent[]): MeshEvent | undefined {
+  const pauses = events.filter(({ kind }) => kind === "ack.paused");
+  return pauses.sort((a, b) => (b.waited_ms ?? 0) - (a.waited_ms ?? 0))[0];
+}
+
+export interface Incident {
+  region?: string;
+  atMs: number;
+  /** Only those that were observed. */
+  phases: { name: "Detection" | "Takeover" | "Pause"; fromMs: number; toMs: number }[];
+}
+
+/** The last loss of a region. Only a rehearsal knows when the fault was, and so has a detection. */
+export function lastIncident(digest: Line[]): Incident | undefined {
+  const lost = digest.find(({ first }) => first.kind === "region.lost")?.first;
+  if (!lost) return undefined;
+  const near = around(lost, digest);
+  // A takeover begins when the cores are missed, which may be before the last edge is.
+  const missed = near.find((it) => it.kind === "node.down" && lost.at_ms - it.at_ms < TOGETHER_MS);
+  const { region, at_ms: atMs } = missed ?? lost;
+  const phases: Incident["phases"] = [];
+  const kill = near.find((it) => it.kind === "order.started" && it.text.startsWith("kill "));
+  if (kill && kill.at_ms < atMs) phases.push({ name: "Detection", fromMs: kill.at_ms, toMs: atMs });
+  const after = near.filter(({ at_ms }) => at_ms >= atMs);
+  const claim = after.findLast(({ kind }) => kind === "shard.claimed");
+  if (claim) phases.push({ name: "Takeover", fromMs: atMs, toMs: claim.at_ms });
+  const pause = longestPause(after);
+  if (pause?.waited_ms) {
+    phases.push({ name: "Pause", fromMs: pause.at_ms - pause.waited_ms, toMs: pause.at_ms });
+  }
+  return { region, atMs, phases };
+}
+
+/** The region's events since it last returned, until it returns or is failed over. */
+function around(lost: MeshEvent, digest: Line[]): MeshEvent[] {
+  const own = digest.filter(({ first }) => first.region === lost.region);
+  const turns = own
+    .filter(({ first }) => ["region.returned", "failover.decided"].includes(first.kind))
+    .map(({ first }) => first.at_ms);
+  const from = Math.max(lost.at_ms - INCIDENT_MS, ...turns.filter((at) => at < lost.at_ms));
+  const to = Math.min(lost.at_ms + INCIDENT_MS, ...turns.filter((at) => at > lost.at_ms));
+  const near = own.flatMap(({ all }) => all).filter(({ at_ms }) => at_ms > from && at_ms < to);
+  return near.sort((a, b) => a.at_ms - b.at_ms);
+}

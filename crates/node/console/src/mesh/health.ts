@@ -1,0 +1,62 @@
+// What is good and what is bad: one answer for the headline, the map and the tables.
+
+import { plural } from "../format.ts";
+import type { Link, Mesh, Node, Shard } from "./types.ts";
+
+export type Tone = "good" | "warn" | "bad" | "info";
+
+const GOOD = ["up", "serving", "done", "live", "returned"];
+const BAD = ["lost", "killed", "silent", "down", "unowned", "failed", "fenced", "cut"];
+const INFO = ["claimed", "handed-over", "started", "running", "decided", "cancelled", "empty"];
+
+/** Of a state, or of the second half of an event's kind. */
+export function toneOf(state: string): Tone {
+  if (GOOD.includes(state)) return "good";
+  if (BAD.includes(state)) return "bad";
+  return INFO.includes(state) ? "info" : "warn";
+}
+
+export const isServed = ({ stage }: Shard) => stage === "serving" || stage === "handing-over";
+export const isAway = ({ owner, home }: Shard) => owner !== null && !owner.startsWith(`${home}/`);
+export const nodeState = (it: Node) =>
+  it.state === "serving" && !it.ready ? "not ready" : it.state;
+
+export function linkState(link: Link): string {
+  if (link.cut) return "cut";
+  if (link.up) return "up";
+  return link.relayed_via ? "relayed" : "down";
+}
+
+/** One link for each pair of regions that have nodes: the worse of its two directions. */
+export function pairs({ links, regions }: Mesh): Link[] {
+  const stateOf = (name: string) => regions.find((it) => it.name === name)?.state ?? "empty";
+  return links.flatMap((link) => {
+    const ends = [link.from, link.to].map(stateOf);
+    if (link.from > link.to || ends.includes("empty")) return [];
+    const back = links.find(({ from, to }) => from === link.to && to === link.from);
+    const worse = link.up && back && !back.up ? back : link;
+    const relayed_via = ends.some((end) => toneOf(end) === "bad") ? null : worse.relayed_via;
+    return [{ ...worse, from: link.from, to: link.to, relayed_via }];
+  });
+}
+
+/** The worst finding is the headline. */
+export function verdict(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
+  const unwell = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
+  const gone = unwell.filter(({ state }) => toneOf(state) === "bad");
+  const unserved = mesh.shards.filter((shard) => !isServed(shard)).length;
+  const forked = mesh.shards.filter(({ forks }) => forks > 0).length;
+  const broken = pairs(mesh).filter(
+    (it) => linkState(it) !== "up" && !gone.some(({ name }) => [it.from, it.to].includes(name)),
+  );
+  const [headline, ...rest] = [
+    ...[...new Set([...gone, ...unwell])].map(({ name, state }) => `${name} is ${state}`),
+    ...(unserved ? [`${plural(unserved, "shard")} not served`] : []),
+    ...mesh.regions.filter((it) => it.failed_over).map(({ name }) => `${name} is failed over`),
+    ...(forked ? [`${plural(forked, "shard")} to salvage`] : []),
+    ...broken.map((link) => `${link.from} to ${link.to} is ${linkState(link)}`),
+  ];
+  const detail = rest.join(" · ") || (unserved ? "Their messages wait" : "Every shard is served");
+  if (!headline) return { tone: "good", headline: "All regions are up", detail };
+  return { tone: gone.length || unserved ? "bad" : "warn", headline, detail };
+}

@@ -1,0 +1,48 @@
+// The orders that make sense for a region, a node or a link as it is now.
+
+import type { Draft, Link, Mesh, Node, OrderKind, Region } from "../mesh/types.ts";
+import { KINDS, title } from "./kinds.ts";
+import { propose } from "./session.ts";
+
+/** `hearth up` drains whole regions. A real node drains only itself. */
+const isLocal = (mesh: Mesh) => mesh.can.includes("kill");
+
+export function forRegion(mesh: Mesh, { name, state, failed_over }: Region): Draft[] {
+  const kinds: OrderKind[] = [];
+  if (isLocal(mesh) && (state === "up" || state === "degraded")) kinds.push("drain");
+  if (isLocal(mesh) && state === "drained") kinds.push("undrain");
+  if (mesh.world.zones.some(({ regions }) => regions.length > 1 && regions.includes(name))) {
+    kinds.push(failed_over ? "failback" : "failover");
+  }
+  kinds.push(state === "killed" ? "restore" : "kill");
+  return kinds.map((kind) => ({ kind, region: name }));
+}
+
+export function forNode(mesh: Mesh, { node, state }: Node): Draft[] {
+  if (node === mesh.asked) return [{ kind: state.startsWith("drain") ? "undrain" : "drain", node }];
+  return [{ kind: state === "killed" ? "restore" : "kill", node }];
+}
+
+export function forLink({ from, to, cut }: Link): Draft[] {
+  return [{ kind: cut ? "heal" : "cut", region: from, to }];
+}
+
+/** A button for each order that this console takes. */
+export function Offers({ mesh, drafts }: { mesh: Mesh; drafts: Draft[] }) {
+  return (
+    <span class="row">
+      {drafts
+        .filter(({ kind }) => mesh.can.includes(kind))
+        .map((draft, place) => (
+          <button
+            key={place}
+            type="button"
+            aria-label={title(draft)}
+            onClick={() => propose(draft)}
+          >
+            {KINDS[draft.kind].verb}
+          </button>
+        ))}
+    </span>
+  );
+}

@@ -1,0 +1,50 @@
+// What a dry run has found.
+
+import { clock, plural } from "../format.ts";
+import type { Draft, Plan } from "../mesh/types.ts";
+import { Table } from "../parts/basics.tsx";
+
+export function DryRun({ draft, plan }: { draft: Draft; plan: Plan }) {
+  return (
+    <section class="plan" aria-label="Dry run">
+      <h3>
+        Dry run <span class="soft">nothing has changed yet</span>
+      </h3>
+      <ul>
+        {findings(draft, plan).map((line) => (
+          <li key={line}>{line}</li>
+        ))}
+      </ul>
+      {plan.failover?.planned === false && (
+        <>
+          <p>
+            <b>This would be missing until {draft.region} returns:</b>
+          </p>
+          <Table
+            rows={plan.failover.shards}
+            columns={{
+              Shard: (it) => it.shard,
+              "At least": (it) => plural(it.missing_frames_min, "frame"),
+              Perhaps: (it) => (it.since_ms ? `all since ${clock(it.since_ms)}` : "everything"),
+            }}
+          />
+        </>
+      )}
+    </section>
+  );
+}
+
+function findings({ kind }: Draft, { moves, sessions, failover }: Plan): string[] {
+  if (kind === "move") {
+    return moves.map(({ shard, to }) => `It would go to ${shard}, served by ${to ?? "nobody"}.`);
+  }
+  const lines = [...new Set(moves.map(({ to }) => to))].sort().map((owner) => {
+    const shards = plural(moves.filter(({ to }) => to === owner).length, "shard");
+    if (owner) return `${shards} would go to ${owner}.`;
+    return `${shards} would ${kind === "drain" ? "stay" : "not be served"}: no other core may take over.`;
+  });
+  if (lines.length === 0) lines.push("No shard would change hands.");
+  if (sessions > 0) lines.push(`${plural(sessions, "session")} would have to reconnect.`);
+  if (failover?.planned) lines.push("The region lives, so nothing would be missing.");
+  return lines;
+}

@@ -1,0 +1,135 @@
+// What every view is made of.
+
+import type { ComponentChildren } from "preact";
+import { useLayoutEffect, useRef, useState } from "preact/hooks";
+import { type Tone, toneOf } from "../mesh/health.ts";
+
+/** Each tone has a shape of its own, so that colour is never alone. */
+export const Mark = ({ tone }: { tone: Tone }) => <span class={`mark ${tone}`} />;
+
+export function Badge({ state }: { state: string }) {
+  const tone = toneOf(state);
+  return (
+    <span class={`badge ${tone}`}>
+      <Mark tone={tone} />
+      {state}
+    </span>
+  );
+}
+
+interface CardProps {
+  title: string;
+  aside?: ComponentChildren;
+  children: ComponentChildren;
+}
+
+export function Card({ title, aside, children }: CardProps) {
+  return (
+    <section class="card" aria-label={title}>
+      <header>
+        <h2>{title}</h2>
+        {aside}
+      </header>
+      {children}
+    </section>
+  );
+}
+
+/** The keyboard can scroll it. */
+export function Scroller({ children }: { children: ComponentChildren }) {
+  return (
+    // biome-ignore lint/a11y/noNoninteractiveTabindex: WCAG 2.1.1 asks for it.
+    <div class="scroller" tabIndex={0}>
+      {children}
+    </div>
+  );
+}
+
+interface TableProps<T> {
+  rows: T[];
+  /** By their headings. */
+  columns: Record<string, (row: T) => ComponentChildren>;
+  empty?: string;
+}
+
+export function Table<T>({ rows, columns, empty = "None." }: TableProps<T>) {
+  if (rows.length === 0) return <p class="empty">{empty}</p>;
+  const cells = Object.entries(columns);
+  return (
+    <Scroller>
+      <table>
+        <thead>
+          <tr>
+            {cells.map(([name]) => (
+              <th key={name} scope="col">
+                {name}
+              </th>
+            ))}
+          </tr>
+        </thead>
+        <tbody>
+          {rows.map((row, n) => (
+            <tr key={n}>
+              {cells.map(([name, cell]) => (
+                <td key={name}>{cell(row)}</td>
+              ))}
+            </tr>
+          ))}
+        </tbody>
+      </table>
+    </Scroller>
+  );
+}
+
+interface ChoiceProps<T> {
+  label: string;
+  options: Record<string, T>;
+  value: T;
+  choose: (value: T) => void;
+}
+
+export function Choice<T>({ label, options, value, choose }: ChoiceProps<T>) {
+  return (
+    <fieldset class="choice" aria-label={label}>
+      {Object.entries(options).map(([name, option]) => (
+        <button
+          key={name}
+          type="button"
+          aria-pressed={option === value}
+          onClick={() => choose(option)}
+        >
+          {name}
+        </button>
+      ))}
+    </fieldset>
+  );
+}
+
+/** A search box, and the test of whether some texts have all its words. */
+export function useFilter(label: string) {
+  const [wanted, setWanted] = useState("");
+  const words = wanted.toLowerCase().split(" ");
+  const box = (
+    <input
+      type="search"
+      aria-label={label}
+      placeholder={label}
+      onInput={(event) => setWanted(event.currentTarget.value)}
+    />
+  );
+  const matches = (...texts: unknown[]) =>
+    words.every((word) => texts.join(" ").toLowerCase().includes(word));
+  return [box, matches] as const;
+}
+
+/** The size of an element in pixels. Drawings use it, so that their text never scales. */
+export function useSize() {
+  const ref = useRef<HTMLDivElement>(null);
+  const [size, setSize] = useState({ width: 0, height: 0 });
+  useLayoutEffect(() => {
+    const observer = new ResizeObserver(([entry]) => entry && setSize(entry.contentRect));
+    if (ref.current) observer.observe(ref.current);
+    return () => observer.disconnect();
+  }, []);
+  return [ref, size] as const;
+}

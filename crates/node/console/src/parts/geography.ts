@@ -1,0 +1,75 @@
+// The land and the projection of the simulator's report, zoomed to the regions of this world.
+
+import LAND from "../../../../../topology/sim/src/report/land.txt?raw";
+import type { Place } from "../mesh/types.ts";
+
+/** Degrees of one character of the land, and the latitude of its first line. */
+const STEP = 2.5;
+const NORTH = 82.5;
+/** Pixels around the outermost regions, for their names. */
+const MARGIN = 48;
+/** Pixels for a degree. Closer than this the land is no longer recognised. */
+const SCALE_MAX = 3.6;
+
+export interface Point {
+  x: number;
+  y: number;
+}
+
+/** Every cell of land as a dot, in degrees east and south. */
+export const DOTS = LAND.split("\n")
+  .flatMap((line, row) =>
+    [...line.matchAll(/#/g)].map(
+      ({ index }) => `M${(index + 0.5) * STEP - 180} ${(row + 0.5) * STEP - NORTH}h0`,
+    ),
+  )
+  .join("");
+
+export function projection(places: Place[], width: number, height: number) {
+  const [lon, lat] = [extent(places.map((it) => it.lon)), extent(places.map((it) => it.lat))];
+  const scale = Math.min(
+    (width - 2 * MARGIN) / lon.span,
+    (height - 2 * MARGIN) / lat.span,
+    Math.max(SCALE_MAX, width / 250),
+  );
+  const [x, y] = [width / 2 - lon.middle * scale, height / 2 + lat.middle * scale];
+  return {
+    transform: `translate(${x} ${y}) scale(${scale})`,
+    point: (place: Place): Point => ({ x: x + place.lon * scale, y: y - place.lat * scale }),
+  };
+}
+
+function extent(values: number[]) {
+  const [low, high] = [Math.min(...values), Math.max(...values)];
+  return { span: Math.max(high - low, 1), middle: (low + high) / 2 };
+}
+
+/** A curve that bends away from the centre, so that links keep apart. */
+export function arc(a: Point, b: Point, centre: Point) {
+  const [x, y] = [(a.x + b.x) / 2, (a.y + b.y) / 2];
+  const [dx, dy] = [b.y - a.y, a.x - b.x];
+  const bend = (x - centre.x) * dx + (y - centre.y) * dy < 0 ? -0.16 : 0.16;
+  return {
+    path: `M${a.x} ${a.y}Q${x + dx * bend} ${y + dy * bend} ${b.x} ${b.y}`,
+    middle: { x: x + (dx * bend) / 2, y: y + (dy * bend) / 2 },
+  };
+}
+
+export const LABEL_HEIGHT = 22;
+export const labelWidth = (text: string) => text.length * 6.8 + 16;
+
+/** Gives each label the first of its spots that covers nothing; none, if all do. */
+export function labelPlacer(markers: Point[], mapWidth: number) {
+  const taken = markers.map((point) => ({ ...point, width: LABEL_HEIGHT }));
+  return (text: string, spots: Point[]): Point | undefined => {
+    const width = labelWidth(text);
+    const inside = (x: number) => Math.min(Math.max(x, width / 2), mapWidth - width / 2);
+    const isFree = ({ x, y }: Point) =>
+      taken.every(
+        (it) => Math.abs(it.x - x) > (it.width + width) / 2 || Math.abs(it.y - y) > LABEL_HEIGHT,
+      );
+    const spot = spots.map(({ x, y }) => ({ x: inside(x), y })).find(isFree);
+    if (spot) taken.push({ ...spot, width });
+    return spot;
+  };
+}

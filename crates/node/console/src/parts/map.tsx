@@ -1,0 +1,82 @@
+// Regions and links on the land. The view Nodes has the same as tables.
+
+import { duration, sum } from "../format.ts";
+import { linkState, pairs, toneOf } from "../mesh/health.ts";
+import type { Link, Mesh } from "../mesh/types.ts";
+import { useSize } from "./basics.tsx";
+import {
+  arc,
+  DOTS,
+  LABEL_HEIGHT,
+  labelPlacer,
+  labelWidth,
+  type Point,
+  projection,
+} from "./geography.ts";
+
+export function WorldMap({ mesh }: { mesh: Mesh }) {
+  const [ref, { width, height }] = useSize();
+  const { transform, regions, links } = layOut(mesh, width, height);
+  return (
+    <div class="map" ref={ref}>
+      {width > 0 && (
+        <svg role="img" aria-label="Map of the regions and their links">
+          <path class="land" d={DOTS} transform={transform} />
+          {links.map(({ path, state }) => (
+            <path key={path} class={`link ${toneOf(state)}`} d={path} />
+          ))}
+          {links.map(
+            ({ path, label, text }) => label && <Label key={path} at={label} text={text} />,
+          )}
+          {regions.map(({ x, y, state, text, label }) => (
+            <g key={text} class={`region ${toneOf(state)}`}>
+              <circle class="halo" cx={x} cy={y} r="17" />
+              <circle cx={x} cy={y} r="8" />
+              {toneOf(state) === "bad" && <path d={`M${x - 3} ${y - 3}l6 6m0 -6l-6 6`} />}
+              {label && <Label at={label} text={text} />}
+            </g>
+          ))}
+        </svg>
+      )}
+    </div>
+  );
+}
+
+/** Names of regions get their spots first, then links in trouble, then the others. */
+function layOut(mesh: Mesh, width: number, height: number) {
+  const { transform, point } = projection(mesh.world.regions, width, height);
+  const points = mesh.world.regions.map((place) => ({ name: place.name, ...point(place) }));
+  const mean = (axis: keyof Point) => sum(points.map((it) => it[axis])) / points.length;
+  const centre = { x: mean("x"), y: mean("y") };
+  const place = labelPlacer(points, width);
+  const regions = points.map(({ name, x, y }) => {
+    const state = mesh.regions.find((region) => region.name === name)?.state ?? "empty";
+    const text = state === "up" ? name : `${name} · ${state}`;
+    const outwards = y < centre.y ? -1 : 1;
+    const spots = [32, -32, 56, -56].map((by) => ({ x, y: y + by * outwards }));
+    return { x, y, state, text, label: place(text, spots) };
+  });
+  const at = (name: string) => points.find((it) => it.name === name) ?? centre;
+  const worstFirst = pairs(mesh).sort((a, b) => Number(a.up) - Number(b.up));
+  const links = worstFirst.map((link) => {
+    const { path, middle } = arc(at(link.from), at(link.to), centre);
+    const text = caption(link);
+    return { path, text, state: linkState(link), label: place(text, [middle]) };
+  });
+  return { transform, regions, links };
+}
+
+function caption(link: Link): string {
+  const state = linkState(link) === "up" ? duration(link.rtt_ms) : linkState(link);
+  return link.relayed_via ? `${state} · via ${link.relayed_via}` : state;
+}
+
+function Label({ at, text }: { at: Point; text: string }) {
+  const width = labelWidth(text);
+  return (
+    <g transform={`translate(${at.x} ${at.y})`}>
+      <rect x={-width / 2} y={-LABEL_HEIGHT / 2} width={width} height={LABEL_HEIGHT} rx="11" />
+      <text y="4">{text}</text>
+    </g>
+  );
+}

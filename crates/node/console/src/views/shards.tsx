@@ -1,0 +1,74 @@
+// Who owns each shard, and how far its followers are. Shards in trouble come first.
+
+import { age, clock, count, duration, NONE } from "../format.ts";
+import { isAway, isServed } from "../mesh/health.ts";
+import type { Mesh, Shard } from "../mesh/types.ts";
+import { Badge, Card, Table, useFilter } from "../parts/basics.tsx";
+
+const trouble = (shard: Shard) => (isServed(shard) ? Number(isAway(shard)) : 2);
+
+export function Shards({ mesh }: { mesh: Mesh }) {
+  const [box, matches] = useFilter("Filter shards");
+  const shards = mesh.shards.filter((it) =>
+    matches(it.shard, it.zone, it.home, it.owner, it.stage),
+  );
+  const followers = mesh.followers.filter((it) => shards.some(({ shard }) => shard === it.shard));
+  return (
+    <>
+      <Card title="Shards" aside={box}>
+        <Table
+          rows={shards.sort((a, b) => trouble(b) - trouble(a))}
+          columns={{
+            Shard: (it) => it.shard,
+            Stage: (it) => <Badge state={it.stage} />,
+            Zone: (it) => it.zone,
+            Home: (it) => it.home,
+            Owner: (it) => (
+              <>
+                {it.owner ?? NONE} {isAway(it) && <Badge state="away" />}
+              </>
+            ),
+            Epoch: (it) => count(it.epoch),
+            For: (it) => age(it.since_ms, mesh.at_ms),
+            Committed: (it) => count(it.committed),
+            Projected: (it) => count(it.projected),
+            Forks: (it) => it.forks || NONE,
+          }}
+        />
+      </Card>
+      <div class="grid halves">
+        <Card title="Followers" aside={<span class="soft">of single-region shards</span>}>
+          <Table
+            rows={followers.sort((a, b) => b.lacks - a.lacks || a.shard.localeCompare(b.shard))}
+            columns={{
+              Shard: (it) => it.shard,
+              Follower: (it) => it.node,
+              "Frames behind": (it) => count(it.lacks),
+              "Last frame": (it) => clock(it.last_ts_ms),
+            }}
+          />
+        </Card>
+        <Zones world={mesh.world} />
+      </div>
+    </>
+  );
+}
+
+function Zones({ world }: Pick<Mesh, "world">) {
+  return (
+    <Card title="Zones">
+      <Table
+        rows={world.zones}
+        columns={{
+          Zone: (it) => it.name,
+          Regions: (it) => it.regions.join(", "),
+          Tenants: (it) => world.tenants.filter(({ zone }) => zone === it.name).length,
+          Transit: (it) => it.transit,
+          Fence: (it) => it.fence,
+          Failover: ({ max_rpo_s }) =>
+            max_rpo_s === null ? "by order" : `RPO ${duration(max_rpo_s * 1_000)}`,
+        }}
+      />
+    </Card>
+  );
+}

@@ -1,0 +1,17 @@
+// What the nodes have seen and done, newest first.
+
+import { Card, useFilter } from "../parts/basics.tsx";
+import { digest, EventList, LastIncident } from "../parts/events.tsx";
+
+export function Timeline() {
+  const [box, matches] = useFilter("Filter events");
+  const shown = digest.value.filter(({ all }) =>
+    all.some((it) => matches(it.kind, it.region, it.text)),
+  );
+  return (
+    <Card title="Events" aside={box}>
+      <LastIncident />
+      <EventList shown={shown} />
+    </Card>
+  );
+}

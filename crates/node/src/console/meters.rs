@@ -1,0 +1,154 @@
+//! The few metrics that the console shows. A [`Tap`] before the Prometheus recorder copies them to
+//! the [`Meters`] of their node, so edges and cores know nothing of the console.
+
+use std::cell::OnceCell;
+use std::collections::BTreeMap;
+use std::sync::atomic::AtomicU64;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, LazyLock, Mutex, PoisonError};
+
+use metrics::{Counter, CounterFn, Gauge, Histogram, HistogramFn};
+use metrics::{Key, KeyName, Metadata, Recorder, SharedString, Unit};
+
+use super::histogram::AtomicHistogram;
+use super::report::Sample;
+
+thread_local! {
+    static OF_THREAD: OnceCell<Arc<Meters>> = const { OnceCell::new() };
+}
+
+/// What one node has counted since its last sample.
+#[derive(Default)]
+pub struct Meters {
+    commit: Arc<AtomicHistogram>,
+    ack: Labelled<AtomicHistogram>,
+    deliver: Labelled<AtomicHistogram>,
+    refused: Labelled<AtomicU64>,
+    behind: Arc<AtomicU64>,
+    fenced: Arc<AtomicU64>,
+}
+
+impl Meters {
+    /// Those that this thread is attached to, or else those of the process.
+    #[must_use]
+    pub fn current() -> Arc<Self> {
+        static OF_PROCESS: LazyLock<Arc<Meters>> = LazyLock::new(Arc::default);
+        OF_THREAD.with(|own| Arc::clone(own.get().unwrap_or(&OF_PROCESS)))
+    }
+
+    /// This thread counts here from now on. Nodes that share a process each attach their threads.
+    pub fn attach_thread(self: &Arc<Self>) {
+        OF_THREAD.with(|own| _ = own.set(Arc::clone(self)));
+    }
+
+    /// Everything since the last call.
+    pub(super) fn take(&self) -> Sample {
+        let durations = |of: &AtomicHistogram| Some(of.take()).filter(|taken| !taken.is_empty());
+        let mut sample = Sample {
+            commit: self.commit.take(),
+            behind: self.behind.swap(0, Relaxed),
+            refused: self.refused.take(|count| Some(count.swap(0, Relaxed)).filter(|n| *n > 0)),
+            ack_by_home: self.ack.take(durations),
+            deliver_by_home: self.deliver.take(durations),
+            ..Sample::default()
+        };
+        sample.ack_by_home.iter().for_each(|(_, acks)| sample.ack.add(acks));
+        sample.deliveries = sample.deliver_by_home.iter().map(|(_, all)| all.count()).sum();
+        sample
+    }
+
+    /// Terms that were fenced since the last call.
+    pub(super) fn take_fenced(&self) -> u64 {
+        self.fenced.swap(0, Relaxed)
+    }
+}
+
+/// One meter for each value of a label. Values are regions and error codes, so there are few.
+#[derive(Default)]
+struct Labelled<T>(Mutex<BTreeMap<String, Arc<T>>>);
+
+impl<T: Default> Labelled<T> {
+    fn of(&self, label: &str) -> Arc<T> {
+        let mut all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        Arc::clone(all.entry(label.to_owned()).or_default())
+    }
+
+    fn take<V>(&self, take: impl Fn(&T) -> Option<V>) -> Vec<(String, V)> {
+        let all = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        all.iter().filter_map(|(label, meter)| take(meter).map(|it| (label.clone(), it))).collect()
+    }
+}
+
+/// Passes every metric to another recorder, and copies those of the console.
+pub(crate) struct Tap<R>(pub(crate) R);
+
+impl<R: Recorder> Recorder for Tap<R> {
+    fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
+        let counter = self.0.register_counter(key, metadata);
+        let refused = |code| Meters::current().refused.of(code);
+        let copy = match key.name() {
+            "hearth_edge_behind_total" => Arc::clone(&Meters::current().behind),
+            "hearth_terms_fenced_total" => Arc::clone(&Meters::current().fenced),
+            "hearth_edge_refused_total" => refused(label(key)),
+            "hearth_edge_home_unavailable_total" => refused("home_unavailable"),
+            "hearth_edge_overloaded_total" | "hearth_requests_shed_total" => refused("overloaded"),
+            "hearth_edge_rate_limited_total" => refused("rate_limited"),
+            "hearth_residency_refusals_total" => refused("wrong_zone"),
+            _ => return counter,
+        };
+        Counter::from_arc(Arc::new(Both(counter, copy)))
+    }
+
+    fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
+        let histogram = self.0.register_histogram(key, metadata);
+        let copy = match key.name() {
+            "hearth_commit_seconds" => Arc::clone(&Meters::current().commit),
+            "hearth_edge_ack_seconds" => Meters::current().ack.of(label(key)),
+            "hearth_edge_deliver_seconds" => Meters::current().deliver.of(label(key)),
+            _ => return histogram,
+        };
+        Histogram::from_arc(Arc::new(Both(histogram, copy)))
+    }
+
+    fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
+        self.0.register_gauge(key, metadata)
+    }
+
+    fn describe_counter(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.0.describe_counter(name, unit, help);
+    }
+
+    fn describe_gauge(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.0.describe_gauge(name, unit, help);
+    }
+
+    fn describe_histogram(&self, name: KeyName, unit: Option<Unit>, help: SharedString) {
+        self.0.describe_histogram(name, unit, help);
+    }
+}
+
+fn label(key: &Key) -> &str {
+    key.labels().next().map_or("", |label| label.value())
+}
+
+/// A metric and its copy.
+struct Both<M, C>(M, Arc<C>);
+
+impl CounterFn for Both<Counter, AtomicU64> {
+    fn increment(&self, by: u64) {
+        self.0.increment(by);
+        self.1.fetch_add(by, Relaxed);
+    }
+
+    /// The copy counts increments only.
+    fn absolute(&self, value: u64) {
+        self.0.absolute(value);
+    }
+}
+
+impl HistogramFn for Both<Histogram, AtomicHistogram> {
+    fn record(&self, seconds: f64) {
+        self.0.record(seconds);
+        self.1.record(seconds);
+    }
+}

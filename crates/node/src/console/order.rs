@@ -1,0 +1,154 @@
+//! An order: as an operator writes it, as a deployment gets it, and as it is remembered.
+
+use std::fmt;
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use topology::World;
+use wire::{ConversationId, NodeId, RegionId, ShardId};
+
+const REASON_CHARS_MAX: usize = 200;
+
+/// The body of `POST /v1/orders`. An unknown field is refused: it may be a misspelt `dry_run`.
+#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(super) struct Request {
+    pub(super) kind: String,
+    pub(super) region: Option<String>,
+    node: Option<String>,
+    conversation: Option<String>,
+    to: Option<String>,
+    accept_loss: bool,
+    pub(super) dry_run: bool,
+    pub(super) reason: String,
+}
+
+/// What an order asks, with its names found in the world.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Action {
+    Drain(Target),
+    Undrain(Target),
+    Failover { region: RegionId, accept_loss: bool },
+    Failback(RegionId),
+    Move { conversation: ConversationId, to: RegionId },
+    Kill(Target),
+    Restore(Target),
+    Cut(RegionId, RegionId),
+    Heal(RegionId, RegionId),
+}
+
+/// One node, or all nodes of a region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    Region(RegionId),
+    Node(NodeId),
+}
+
+impl Target {
+    pub(super) fn contains(&self, node: &NodeId) -> bool {
+        match self {
+            Self::Region(region) => node.region == *region,
+            Self::Node(own) => own == node,
+        }
+    }
+}
+
+/// An order that was taken.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(super) struct Order {
+    pub(super) id: u64,
+    #[serde(flatten)]
+    pub(super) request: Request,
+    /// The address that it came from. The secret names no person.
+    pub(super) who: String,
+    pub(super) state: Progress,
+    pub(super) steps: Vec<Step>,
+    pub(super) result: Value,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
+#[serde(rename_all = "lowercase")]
+pub(super) enum Progress {
+    Running,
+    Done,
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize)]
+pub(super) struct Step {
+    pub(super) at_ms: u64,
+    pub(super) text: String,
+}
+
+impl Request {
+    /// What it asks, or what is wrong with it.
+    pub(super) fn action(&self, world: &World) -> Result<Action, String> {
+        self.check_reason()?;
+        let region = |name: &Option<String>| -> Result<_, String> {
+            let Some(name) = name else { return Ok(None) };
+            Ok(Some(world.region_by_name(name).ok_or(format!("there is no region {name:?}"))?.id))
+        };
+        let node = self.node.as_deref().map(|name| world.node_named(name)).transpose();
+        let target = match (region(&self.region)?, node.map_err(|error| error.to_string())?) {
+            (Some(_), Some(_)) => return Err("name a region or a node, not both".into()),
+            (region, node) => region.map(Target::Region).or(node.map(Target::Node)),
+        };
+        Ok(match (self.kind.as_str(), target, region(&self.to)?, &self.conversation) {
+            ("drain", Some(target), None, None) => Action::Drain(target),
+            ("undrain", Some(target), None, None) => Action::Undrain(target),
+            ("kill", Some(target), None, None) => Action::Kill(target),
+            ("restore", Some(target), None, None) => Action::Restore(target),
+            ("failover", Some(Target::Region(region)), None, None) => {
+                Action::Failover { region, accept_loss: self.accept_loss }
+            }
+            ("failback", Some(Target::Region(region)), None, None) => Action::Failback(region),
+            ("cut", Some(Target::Region(a)), Some(b), None) if a != b => Action::Cut(a, b),
+            ("heal", Some(Target::Region(a)), Some(b), None) if a != b => Action::Heal(a, b),
+            ("move", None, Some(to), Some(conversation)) => movement(world, conversation, to)?,
+            (kind, ..) => return Err(format!("{kind} takes {}", fields_of(kind))),
+        })
+    }
+
+    fn check_reason(&self) -> Result<(), String> {
+        if !self.dry_run && self.reason.trim().is_empty() {
+            return Err("give a reason: it goes into the audit line".into());
+        }
+        if self.reason.chars().count() > REASON_CHARS_MAX || self.reason.contains(char::is_control)
+        {
+            return Err(format!("a reason is one line of at most {REASON_CHARS_MAX} characters"));
+        }
+        Ok(())
+    }
+}
+
+fn fields_of(kind: &str) -> &'static str {
+    match kind {
+        "failover" | "failback" => "`region`",
+        "cut" | "heal" => "`region`, and another one as `to`",
+        "move" => "`conversation` and `to`",
+        _ => "`region` or `node`",
+    }
+}
+
+fn movement(world: &World, id: &str, to: RegionId) -> Result<Action, String> {
+    let conversation: ConversationId =
+        id.parse().map_err(|_| format!("{id:?} is no id of a conversation"))?;
+    if !world.has_shard(&ShardId { home: to, ..conversation.shard }) {
+        return Err(format!("{} is outside the conversation's zone", world.region_name(to)));
+    }
+    Ok(Action::Move { conversation, to })
+}
+
+/// Such as `cut eu-west to us-east`.
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.kind)?;
+        for name in [&self.region, &self.node, &self.conversation].into_iter().flatten() {
+            write!(f, " {name}")?;
+        }
+        if let Some(to) = &self.to {
+            write!(f, " to {to}")?;
+        }
+        if self.accept_loss { f.write_str(", accepting loss") } else { Ok(()) }
+    }
+}

@@ -1,0 +1,116 @@
+//! A node's own records: one sample a second, and an event for each change. This is all that runs
+//! while nobody looks at a console. Time is passed in.
+
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use topology::World;
+use wire::{NodeId, RegionId};
+
+use super::changes::Changes;
+use super::meters::Meters;
+use super::report::{Cursor, Event, Observation, Presence, Report, Sample, Shard};
+use super::report::{EVENTS_MAX, HISTORY_S, LATENCY_S, PAGE};
+use super::ring::Ring;
+
+/// An acknowledgement that takes so long is a pause, and worth an event.
+const PAUSE_MS: u64 = 1_000;
+
+/// The records of one start of one node.
+pub struct Recorder {
+    node: NodeId,
+    world: Arc<World>,
+    meters: Arc<Meters>,
+    started_ms: u64,
+    records: Mutex<Records>,
+}
+
+#[derive(Default)]
+struct Records {
+    last: Observation,
+    met: BTreeSet<RegionId>,
+    events: Ring<Event, EVENTS_MAX>,
+    samples: Ring<Sample, HISTORY_S>,
+}
+
+impl Recorder {
+    #[must_use]
+    pub fn new(node: NodeId, world: Arc<World>, meters: Arc<Meters>, now_ms: u64) -> Self {
+        Self { node, world, meters, started_ms: now_ms, records: Mutex::default() }
+    }
+
+    /// Records what has changed since the last call, and a sample if a new second has begun.
+    pub fn observe(&self, mut now: Observation, now_ms: u64) {
+        let records = &mut *self.lock();
+        for shard in &mut now.shards {
+            let key = |it: &Shard| (it.shard, it.epoch, it.stage);
+            let before = records.last.shards.iter().find(|before| key(before) == key(shard));
+            shard.since_ms = before.map_or(Some(now_ms), |before| before.since_ms);
+        }
+        let changes = Changes {
+            world: &self.world,
+            node: &self.node,
+            before: &records.last,
+            now: &now,
+            met: &records.met,
+            fenced: self.meters.take_fenced() > 0,
+        };
+        let mut events = changes.events();
+        records.met.extend(now.members.iter().map(|node| node.region));
+        records.last = now;
+        if records.samples.aged(0).is_none_or(|last| last.at_s != now_ms / 1_000) {
+            events.extend(records.sample(Sample { at_s: now_ms / 1_000, ..self.meters.take() }));
+        }
+        events.into_iter().for_each(|event| records.events.push(Event { at_ms: now_ms, ..event }));
+    }
+
+    /// The last observation, and a page of the records after `cursor`.
+    #[must_use]
+    pub fn report(&self, cursor: Cursor, presence: Option<Presence>) -> Report {
+        let started_ms = self.started_ms;
+        let cursor = if cursor.started_ms == started_ms { cursor } else { Cursor::default() };
+        let records = self.lock();
+        let (events, event) = records.events.after(cursor.event, PAGE);
+        let (samples, sample) = records.samples.after(cursor.sample, PAGE);
+        let now = Observation { presence, ..records.last.clone() };
+        Report { now, events, samples, next: Cursor { started_ms, event, sample } }
+    }
+
+    pub(super) fn note(&self, event: Event) {
+        self.lock().events.push(event);
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Records> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Records {
+    /// Completes and keeps a sample. Returns the pauses that it shows.
+    fn sample(&mut self, mut sample: Sample) -> Vec<Event> {
+        sample.sessions = self.last.sessions.unwrap_or(0);
+        sample.lag = self.last.followers.iter().map(|follower| follower.lacks).max().unwrap_or(0);
+        let pauses = self.samples.aged(0).map(|before| pauses(before, &sample));
+        self.samples.push(sample);
+        if let Some(old) = self.samples.aged(LATENCY_S) {
+            (old.ack_by_home, old.deliver_by_home) = Default::default();
+        }
+        pauses.unwrap_or_default()
+    }
+}
+
+/// A home that stays slow is told again only when the wait has doubled.
+fn pauses(before: &Sample, now: &Sample) -> Vec<Event> {
+    let is_told = |home, ms| slow_homes(before).any(|(was, told)| was == home && ms < 2 * told);
+    let begun = slow_homes(now).filter(|(home, waited_ms)| !is_told(*home, *waited_ms));
+    let events = begun.map(|(home, waited_ms)| {
+        let text = format!("messages to {home} waited up to {:.1} s", waited_ms as f64 / 1e3);
+        Event { waited_ms: Some(waited_ms), ..Event::new("ack.paused", home.clone(), text) }
+    });
+    events.collect()
+}
+
+fn slow_homes(sample: &Sample) -> impl Iterator<Item = (&String, u64)> {
+    let longest = sample.ack_by_home.iter().map(|(home, acks)| (home, acks.max_ms()));
+    longest.filter(|(_, waited_ms)| *waited_ms >= PAUSE_MS)
+}

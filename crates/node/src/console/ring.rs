@@ -1,0 +1,56 @@
+//! The last entries of a sequence, numbered from 1, so that a reader can go on where it stopped.
+
+use std::collections::VecDeque;
+
+/// Full, it drops its oldest entry.
+pub(super) struct Ring<T, const MAX: usize> {
+    entries: VecDeque<T>,
+    dropped: u64,
+}
+
+impl<T, const MAX: usize> Default for Ring<T, MAX> {
+    fn default() -> Self {
+        Self { entries: VecDeque::new(), dropped: 0 }
+    }
+}
+
+impl<T: Clone, const MAX: usize> Ring<T, MAX> {
+    pub(super) fn push(&mut self, entry: T) {
+        if self.entries.len() == MAX {
+            self.entries.pop_front();
+            self.dropped += 1;
+        }
+        self.entries.push_back(entry);
+    }
+
+    /// Up to `limit` entries after this number, and the number to go on after.
+    pub(super) fn after(&self, number: u64, limit: usize) -> (Vec<T>, u64) {
+        let skip = number.saturating_sub(self.dropped).min(self.entries.len() as u64);
+        let page: Vec<T> = self.entries.range(skip as usize..).take(limit).cloned().collect();
+        let last = self.dropped + skip + page.len() as u64;
+        (page, last)
+    }
+
+    pub(super) fn iter(&self) -> impl DoubleEndedIterator<Item = &T> {
+        self.entries.iter()
+    }
+
+    /// The entry that has so many newer ones.
+    pub(super) fn aged(&mut self, newer: usize) -> Option<&mut T> {
+        self.entries.iter_mut().nth_back(newer)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_reader_that_fell_behind_goes_on_at_the_oldest_entry() {
+        let mut ring = Ring::<u64, 3>::default();
+        (1..=5).for_each(|n| ring.push(n));
+        assert_eq!(ring.after(1, 2), (vec![3, 4], 4));
+        assert_eq!(ring.after(4, 2), (vec![5], 5));
+        assert_eq!(ring.after(u64::MAX, 2), (vec![], 5));
+    }
+}

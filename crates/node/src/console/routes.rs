@@ -1,0 +1,140 @@
+//! The console over HTTP; `docs/console.md` describes the routes. Looking is open, orders need the
+//! secret. There is no cookie and no CORS, so a page of another origin can do neither.
+
+use std::sync::Arc;
+
+use axum::body::Body;
+use axum::extract::rejection::JsonRejection;
+use axum::extract::{ConnectInfo, DefaultBodyLimit, Path, Query, State};
+use axum::http::{HeaderMap, StatusCode};
+use axum::response::{IntoResponse, Redirect, Response, Sse};
+use axum::routing::{get, post};
+use axum::{Json, Router};
+use futures_util::StreamExt as _;
+use runtime::clock::unix_time;
+use serde::Deserialize;
+use serde_json::json;
+use tokio::sync::Semaphore;
+use tokio_util::sync::CancellationToken;
+
+use super::order::Request;
+use super::report::{EVENTS_MAX, HISTORY_S};
+use super::service::Console;
+use super::stream;
+use crate::admin::access::{self, Caller, problem};
+
+/// Streams of one listener; one more is refused.
+const STREAMS_MAX: usize = 32;
+const ORDER_BYTES_MAX: usize = 4_096;
+
+type Shared = State<Arc<Console>>;
+
+/// Streams end with `stop`, so that the listener can.
+pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
+    let places = Arc::new(Semaphore::new(STREAMS_MAX));
+    let ordering = Router::new()
+        .route("/v1/orders", post(give_order))
+        .layer(DefaultBodyLimit::max(ORDER_BYTES_MAX));
+    Router::new()
+        .route("/console", get(Redirect::temporary("console/")))
+        .route("/console/", get(page))
+        .route("/console/{*file}", get(page))
+        .route("/v1/mesh", get(mesh))
+        .route("/v1/mesh/stream", get(move |console| watch(console, places, stop)))
+        .route("/v1/mesh/events", get(events))
+        .route("/v1/mesh/history", get(history))
+        .route("/v1/mesh/latency", get(latency))
+        .route("/v1/orders", get(orders))
+        .route("/v1/orders/{id}", get(order))
+        .merge(access::with_secret(ordering, console.options.secret.as_deref()))
+        .with_state(console)
+}
+
+async fn page(State(console): Shared, file: Option<Path<String>>, headers: HeaderMap) -> Response {
+    let file = file.as_ref().map_or("", |Path(file)| file);
+    match console.options.page.respond(file, &headers, &[]) {
+        Some(response) => response.map(Body::from),
+        None => problem(StatusCode::NOT_FOUND, "the console has no such file"),
+    }
+}
+
+async fn mesh(State(console): Shared) -> impl IntoResponse {
+    let heard = console.look().await;
+    Json(console.mesh(&heard))
+}
+
+async fn watch(
+    State(console): Shared,
+    places: Arc<Semaphore>,
+    stop: CancellationToken,
+) -> Response {
+    let Ok(place) = places.try_acquire_owned() else {
+        return problem(StatusCode::SERVICE_UNAVAILABLE, "too many people watch; ask another node");
+    };
+    Sse::new(stream::frames(console, place).take_until(stop.cancelled_owned())).into_response()
+}
+
+#[derive(Deserialize)]
+struct Paging {
+    after: Option<u64>,
+    limit: Option<usize>,
+}
+
+async fn events(
+    State(console): Shared,
+    Query(Paging { after, limit }): Query<Paging>,
+) -> impl IntoResponse {
+    Json(console.look().await.events(after, limit.unwrap_or(EVENTS_MAX).min(EVENTS_MAX)))
+}
+
+#[derive(Deserialize)]
+struct Window {
+    window_s: Option<u64>,
+}
+
+async fn history(State(console): Shared, Query(window): Query<Window>) -> impl IntoResponse {
+    let window_s = window.window_s.unwrap_or(HISTORY_S as u64);
+    Json(console.look().await.history.seconds(window_s, unix_time().as_secs()))
+}
+
+async fn latency(State(console): Shared) -> impl IntoResponse {
+    Json(console.look().await.history.latencies(unix_time().as_secs()))
+}
+
+async fn orders(State(console): Shared) -> impl IntoResponse {
+    Json(console.orders().values().cloned().collect::<Vec<_>>())
+}
+
+async fn order(State(console): Shared, Path(id): Path<u64>) -> Response {
+    match console.orders().get(&id) {
+        Some(order) => Json(order).into_response(),
+        None => problem(StatusCode::NOT_FOUND, "this console remembers no such order"),
+    }
+}
+
+async fn give_order(
+    State(console): Shared,
+    ConnectInfo(Caller(who)): ConnectInfo<Caller>,
+    request: Result<Json<Request>, JsonRejection>,
+) -> Response {
+    let request = match request {
+        Ok(Json(request)) => request,
+        Err(why) => return problem(StatusCode::BAD_REQUEST, &why.body_text()),
+    };
+    let can = console.options.deployment.can();
+    if !can.contains(&request.kind.as_str()) {
+        let why = format!("{} takes these orders: {}", console.options.name, can.join(", "));
+        return problem(StatusCode::BAD_REQUEST, &why);
+    }
+    match request.action(&console.options.world) {
+        Err(why) => problem(StatusCode::BAD_REQUEST, &why),
+        Ok(action) if request.dry_run => match console.dry_run(&action).await {
+            Ok(plan) => Json(json!({ "plan": plan })).into_response(),
+            Err(why) => problem(StatusCode::CONFLICT, &why),
+        },
+        Ok(action) => match console.begin(request, action, who.to_string()) {
+            Some(order) => (StatusCode::ACCEPTED, Json(json!({ "order": order }))).into_response(),
+            None => problem(StatusCode::TOO_MANY_REQUESTS, "too many orders are running; wait"),
+        },
+    }
+}

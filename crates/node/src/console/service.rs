@@ -1,0 +1,184 @@
+//! The console of one process. It has no task of its own for looking: a request collects the
+//! reports, and requests of the same moment share them.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use runtime::Tasks;
+use runtime::clock::unix_ms;
+use serde_json::{Value, json};
+use tokio::time::{Instant, timeout_at};
+use topology::World;
+use wire::NodeId;
+
+use super::collector::Collector;
+use super::deployment::{Deployment, Silence};
+use super::order::{Action, Order, Progress, Request, Step};
+use super::plan::Plan;
+use super::recorder::Recorder;
+use super::report::Event;
+use super::view::View;
+
+/// A node that has not answered by then is marked as silent.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// Reports are used for so long, however many people look.
+const FRESH: Duration = Duration::from_millis(700);
+/// Reports of one node in one round: enough for all its records.
+const PAGES_MAX: usize = 8;
+/// Orders at once; one more is refused.
+const RUNNING_MAX: usize = 8;
+/// Orders that are remembered; the oldest one that has ended gives way.
+const ORDERS_MAX: usize = 128;
+
+/// What a console needs.
+pub struct ConsoleOptions {
+    /// Who answers, such as `eu-west/core/1`.
+    pub name: String,
+    pub world: Arc<World>,
+    pub deployment: Arc<dyn Deployment>,
+    /// That of its node, through which other consoles hear of its orders. None: it is no node.
+    pub recorder: Option<Arc<Recorder>>,
+    /// What orders must show as Bearer; none: it takes no orders.
+    pub secret: Option<String>,
+    pub page: assets::Bundle,
+    /// Orders run there, so that they outlive the request that gave them.
+    pub tasks: Tasks,
+}
+
+/// See the module. Several listeners may share one.
+pub struct Console {
+    pub(super) options: ConsoleOptions,
+    collector: Mutex<Collector>,
+    /// When the last round ended. Held during a round.
+    collected: tokio::sync::Mutex<Option<Instant>>,
+    orders: Mutex<BTreeMap<u64, Order>>,
+}
+
+impl Console {
+    #[must_use]
+    pub fn new(options: ConsoleOptions) -> Arc<Self> {
+        let (collector, collected, orders) = Default::default();
+        Arc::new(Self { options, collector, collected, orders })
+    }
+
+    /// What all nodes say, asked anew unless that is fresh. Cancel safe.
+    pub(super) async fn look(&self) -> MutexGuard<'_, Collector> {
+        let mut collected = self.collected.lock().await;
+        if collected.is_none_or(|at| at.elapsed() >= FRESH) {
+            let nodes = self.options.deployment.nodes();
+            self.collector().nodes.retain(|node, _| nodes.contains(node));
+            join_all(nodes.iter().map(|node| self.collect(node))).await;
+            *collected = Some(Instant::now());
+        }
+        self.collector()
+    }
+
+    async fn collect(&self, node: &NodeId) {
+        let deadline = Instant::now() + ANSWER_TIMEOUT;
+        for page in 0..PAGES_MAX {
+            let cursor = self.collector().nodes.get(node).map(|heard| heard.cursor);
+            let asked = self.options.deployment.report(node, cursor.unwrap_or_default());
+            let report = match timeout_at(deadline, asked).await.unwrap_or(Err(Silence::Silent)) {
+                Ok(report) => report,
+                Err(why) if page == 0 => return self.collector().miss(node, why),
+                // It has answered. The next round reads on.
+                Err(_) => return,
+            };
+            let has_more = report.is_full();
+            self.collector().take(&self.options.world, node, report, unix_ms());
+            if !has_more {
+                return;
+            }
+        }
+    }
+
+    /// The body of `/v1/mesh`.
+    pub(super) fn mesh(&self, heard: &Collector) -> Value {
+        let ConsoleOptions { name, world, deployment, secret, .. } = &self.options;
+        let mut mesh = View::new(world, heard).to_json(|a, b| deployment.is_cut(a, b));
+        mesh["at_ms"] = json!(unix_ms());
+        mesh["asked"] = json!(name);
+        mesh["version"] = json!(env!("CARGO_PKG_VERSION"));
+        mesh["can"] = json!(if secret.is_some() { deployment.can() } else { &[] });
+        mesh
+    }
+
+    pub(super) async fn dry_run(&self, action: &Action) -> Result<Plan, String> {
+        let failover = self.options.deployment.dry_run(action).await?;
+        let heard = self.look().await;
+        Ok(Plan::new(&View::new(&self.options.world, &heard), action, failover))
+    }
+
+    /// Takes an order and begins with it. None: too many are running.
+    pub(super) fn begin(
+        self: &Arc<Self>,
+        request: Request,
+        action: Action,
+        who: String,
+    ) -> Option<Order> {
+        let mut orders = self.orders();
+        let is_running = |order: &&Order| order.state == Progress::Running;
+        if orders.values().filter(is_running).count() >= RUNNING_MAX {
+            return None;
+        }
+        let id = orders.last_key_value().map_or(1, |(id, _)| id + 1);
+        if orders.len() >= ORDERS_MAX {
+            let oldest = orders.values().find(|order| !is_running(order))?.id;
+            orders.remove(&oldest);
+        }
+        let step = format!("ordered from {who}: {}", request.reason);
+        let (state, steps, result) = (Progress::Running, Vec::new(), Value::Null);
+        let mut order = Order { id, request, who, state, steps, result };
+        self.audit(&mut order, step);
+        orders.insert(id, order.clone());
+        self.options.tasks.spawn_until_stop("order", Arc::clone(self).run(order.clone(), action));
+        Some(order)
+    }
+
+    async fn run(self: Arc<Self>, mut order: Order, action: Action) {
+        let step;
+        (step, order.state, order.result) = match self.options.deployment.carry_out(&action).await {
+            Ok(result) => ("done".to_owned(), Progress::Done, result),
+            Err(why) => (format!("failed: {why}"), Progress::Failed, json!({ "message": why })),
+        };
+        self.audit(&mut order, step);
+        self.orders().insert(order.id, order);
+    }
+
+    /// Writes a step to the log, the timeline and the order.
+    fn audit(&self, order: &mut Order, step: String) {
+        let Order { id, request, who, .. } = &*order;
+        let kind = match order.state {
+            Progress::Running => "order.started",
+            Progress::Done => "order.done",
+            Progress::Failed => "order.failed",
+        };
+        let (what, reason) = (request.to_string(), &request.reason);
+        let error = order.result["message"].as_str();
+        tracing::info!(target: "audit", order = id, what, who, reason, error, "{kind}");
+        let event = Event {
+            at_ms: unix_ms(),
+            kind: kind.to_owned(),
+            region: request.region.clone(),
+            order: Some(*id),
+            text: format!("{what}: {step}"),
+            ..Event::default()
+        };
+        order.steps.push(Step { at_ms: event.at_ms, text: step });
+        match &self.options.recorder {
+            Some(recorder) => recorder.note(event),
+            None => self.collector().note(self.options.name.clone(), event),
+        }
+    }
+
+    /// Never call it while the collector is held.
+    pub(super) fn orders(&self) -> MutexGuard<'_, BTreeMap<u64, Order>> {
+        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn collector(&self) -> MutexGuard<'_, Collector> {
+        self.collector.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

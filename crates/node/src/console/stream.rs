@@ -1,0 +1,114 @@
+//! `/v1/mesh/stream`: a snapshot, and then each second what has changed. The reader's connection
+//! drives it, so nothing queues for a slow reader: they get fewer, larger patches.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::response::sse::Event;
+use futures_util::{Stream, StreamExt as _, stream};
+use serde::Serialize;
+use serde_json::{Value, json};
+use tokio::sync::OwnedSemaphorePermit;
+
+use super::order::Order;
+use super::report::EVENTS_MAX;
+use super::service::Console;
+
+const INTERVAL: Duration = Duration::from_secs(1);
+/// The lists of `/v1/mesh` that change, each with the fields that make the key of an entry.
+const KEYS: [(&str, &[&str]); 5] = [
+    ("regions", &["name"]),
+    ("nodes", &["node"]),
+    ("links", &["from", "to"]),
+    ("shards", &["shard"]),
+    ("followers", &["shard", "node"]),
+];
+
+type Frame = Result<Event, axum::Error>;
+
+/// What one reader has got so far.
+#[derive(Default)]
+struct Sent {
+    mesh: Option<Value>,
+    event: Option<u64>,
+    orders: BTreeMap<u64, Order>,
+}
+
+/// Holds `place` for as long as it is read.
+pub(super) fn frames(
+    console: Arc<Console>,
+    place: OwnedSemaphorePermit,
+) -> impl Stream<Item = Frame> {
+    let rounds = stream::unfold((Sent::default(), console, place), |mut reader| async {
+        let (sent, console, _) = &mut reader;
+        if sent.mesh.is_some() {
+            tokio::time::sleep(INTERVAL).await;
+        }
+        let mut frames = sent.mesh_and_events(console).await;
+        frames.extend(sent.orders(console));
+        Some((stream::iter(frames), reader))
+    });
+    rounds.flatten()
+}
+
+impl Sent {
+    async fn mesh_and_events(&mut self, console: &Console) -> Vec<Frame> {
+        let heard = console.look().await;
+        let (mesh, events) = (console.mesh(&heard), heard.events(self.event, EVENTS_MAX));
+        let first = if let Some(before) = &self.mesh {
+            self.event = events.last().map(|event| event.id).or(self.event);
+            frame("patch", patch(before, &mesh))
+        } else {
+            self.event = Some(heard.last_id());
+            frame("snapshot", &mesh)
+        };
+        self.mesh = Some(mesh);
+        [first].into_iter().chain(events.iter().map(|event| frame("event", event))).collect()
+    }
+
+    fn orders(&mut self, console: &Console) -> Vec<Frame> {
+        let before = std::mem::replace(&mut self.orders, console.orders().clone());
+        let changed = self.orders.values().filter(|order| before.get(&order.id) != Some(order));
+        changed.map(|order| frame("order", order)).collect()
+    }
+}
+
+fn frame(name: &str, data: impl Serialize) -> Frame {
+    Event::default().event(name).json_data(data)
+}
+
+/// For each list the entries that differ, by key; `null` for one that is gone.
+fn patch(before: &Value, now: &Value) -> Value {
+    let mut patch = json!({ "at_ms": now["at_ms"] });
+    for (list, fields) in KEYS {
+        let (before, now) = (by_key(&before[list], fields), by_key(&now[list], fields));
+        for key in before.keys().chain(now.keys()).filter(|key| before.get(*key) != now.get(*key)) {
+            patch[list][key] = json!(now.get(key));
+        }
+    }
+    patch
+}
+
+fn by_key<'a>(list: &'a Value, fields: &[&str]) -> HashMap<String, &'a Value> {
+    let keyed = list.as_array().into_iter().flatten().map(|entry| {
+        let parts: Vec<_> = fields.iter().filter_map(|field| entry[field].as_str()).collect();
+        (parts.join(" "), entry)
+    });
+    keyed.collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_patch_names_what_came_changed_and_went_and_nothing_else() {
+        let link = |to, up| json!({ "from": "a", "to": to, "up": up });
+        let before = json!({ "links": [link("b", true), link("c", true), link("d", true)] });
+        let now =
+            json!({ "at_ms": 2, "links": [link("b", true), link("c", false), link("e", true)] });
+        let links = json!({ "a c": link("c", false), "a d": null, "a e": link("e", true) });
+        assert_eq!(patch(&before, &now), json!({ "at_ms": 2, "links": links }));
+    }
+}

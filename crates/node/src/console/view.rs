@@ -1,0 +1,176 @@
+//! The mesh as `/v1/mesh` shows it: the world, and the last reports put side by side. A silent node
+//! adds nothing but its name, so nothing stale looks alive.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde_json::{Value, json};
+use topology::World;
+use topology::placement::FailedOver;
+use topology::world::{Fence, Transit};
+use wire::{NodeId, RegionId, ShardId};
+
+use super::collector::{Collector, Heard};
+use super::deployment::Silence;
+use super::report::{Shard, Stage, State};
+
+pub(super) struct View<'a> {
+    pub(super) world: &'a World,
+    pub(super) heard: &'a Collector,
+    /// If two cores say that they serve a shard, the later term is right.
+    pub(super) owners: BTreeMap<ShardId, (&'a NodeId, &'a Shard)>,
+    pub(super) failed_over: FailedOver,
+}
+
+impl<'a> View<'a> {
+    pub(super) fn new(world: &'a World, heard: &'a Collector) -> Self {
+        let (mut claims, mut failed_over) = (Vec::new(), FailedOver::new());
+        for (node, now) in heard.answering() {
+            claims.extend(now.shards.iter().map(|shard| (node, shard)));
+            failed_over.extend(&now.failed_over);
+        }
+        claims.sort_by_key(|(_, shard)| (shard.stage != Stage::Claiming, shard.epoch));
+        let mut owners = BTreeMap::new();
+        owners.extend(claims.into_iter().map(|(node, shard)| (shard.shard, (node, shard))));
+        Self { world, heard, owners, failed_over }
+    }
+
+    pub(super) fn to_json(&self, is_cut: impl Fn(RegionId, RegionId) -> bool) -> Value {
+        let regions = || self.world.regions.iter().map(|region| region.id);
+        let pairs = regions().flat_map(|a| regions().filter(move |b| a != *b).map(move |b| (a, b)));
+        json!({
+            "world": self.world(),
+            "regions": list(regions(), |region| self.region(region)),
+            "nodes": list(&self.heard.nodes, |(node, heard)| self.node(node, heard)),
+            "links": list(pairs, |(from, to)| self.link(from, to, is_cut(from, to))),
+            "shards": list(self.world.all_shards(), |shard| self.shard(shard)),
+            "followers": self.followers(),
+        })
+    }
+
+    fn names<'r>(&self, regions: impl IntoIterator<Item = &'r RegionId>) -> Value {
+        list(regions, |region| self.world.region_name(*region).into())
+    }
+
+    fn world(&self) -> Value {
+        json!({
+            "name": self.world.name,
+            "regions": list(&self.world.regions, |region| json!({
+                "name": region.name,
+                "lat": region.lat,
+                "lon": region.lon,
+                "successors": self.names(&region.successors),
+            })),
+            "zones": list(&self.world.zones, |zone| json!({
+                "name": zone.name,
+                "regions": self.names(&zone.regions),
+                "transit": match zone.transit { Transit::Allow => "allow", Transit::Deny => "deny" },
+                "fence": if zone.fence == Fence::Lease { "lease" } else { "read" },
+                "shards": zone.shards,
+                "max_rpo_s": zone.max_rpo.map(|rpo| rpo.as_secs()),
+            })),
+            "tenants": list(&self.world.tenants, |tenant| json!({
+                "name": tenant.id.to_string(),
+                "zone": self.world.zone(tenant.zone).map(|zone| &zone.name),
+                "durability": tenant.durability,
+            })),
+        })
+    }
+
+    fn region(&self, region: RegionId) -> Value {
+        let here = self.owners.iter().filter(|(_, (owner, _))| owner.region == region);
+        let homes: BTreeSet<_> = here.map(|(shard, _)| shard.home).collect();
+        json!({
+            "name": self.world.region_name(region),
+            "state": self.region_state(region),
+            "acting_for": self.names(homes.iter().filter(|home| **home != region)),
+            "failed_over": self.failed_over.iter().any(|(_, home)| *home == region),
+        })
+    }
+
+    fn region_state(&self, region: RegionId) -> &'static str {
+        let here = self.heard.nodes.iter().filter(|(node, _)| node.region == region);
+        let nodes = || here.clone().map(|(_, heard)| heard.now.as_ref());
+        if nodes().next().is_none() {
+            "empty"
+        } else if nodes().all(|now| matches!(now, Err(Silence::Killed))) {
+            "killed"
+        } else if nodes().all(|now| matches!(now, Err(Silence::Silent))) {
+            "lost"
+        } else if nodes().all(|now| now.is_ok_and(|now| now.state == State::Drained)) {
+            "drained"
+        } else if nodes().all(|now| now.is_ok_and(|now| now.state.is_leaving())) {
+            "draining"
+        } else if nodes().all(|now| now.is_ok_and(|now| now.ready)) {
+            "up"
+        } else {
+            "degraded"
+        }
+    }
+
+    fn node(&self, node: &NodeId, heard: &Heard) -> Value {
+        let now = heard.now.as_ref().ok();
+        json!({
+            "node": self.world.name_of(node),
+            "region": self.world.region_name(node.region),
+            "role": node.role,
+            "version": now.map(|now| &now.version),
+            "minor": now.and_then(|now| now.version.split('.').nth(1)?.parse::<u32>().ok()),
+            "state": heard.now.as_ref().map_or_else(|why| json!(why), |now| json!(now.state)),
+            "ready": now.is_some_and(|now| now.ready),
+            "reasons": now.map_or(&[][..], |now| &now.reasons),
+            "heard_ms": heard.at_ms,
+            "sessions": now.and_then(|now| now.sessions),
+            "presence": now.and_then(|now| now.presence),
+        })
+    }
+
+    fn link(&self, from: RegionId, to: RegionId, cut: bool) -> Value {
+        let here = self.heard.answering().filter(|(node, _)| node.region == from);
+        let links = here.flat_map(|(_, now)| &now.links).filter(|link| link.to == to);
+        let best = links.min_by_key(|link| link.rank());
+        let rtt_us = best.and_then(|link| link.rtt_us);
+        json!({
+            "from": self.world.region_name(from),
+            "to": self.world.region_name(to),
+            "up": rtt_us.is_some(),
+            "rtt_ms": rtt_us.map(|us| f64::from(us.div_ceil(100)) / 10.0),
+            "relayed_via": best.and_then(|link| Some(self.world.region_name(link.relayed_via?))),
+            "cut": cut,
+        })
+    }
+
+    fn shard(&self, shard: ShardId) -> Value {
+        let (owner, term) = self.owners.get(&shard).copied().unzip();
+        json!({
+            "shard": shard.to_string(),
+            "zone": self.world.zone(shard.zone).map(|zone| &zone.name),
+            "home": self.world.region_name(shard.home),
+            "class": shard.durability,
+            "owner": owner.map(|owner| self.world.name_of(owner)),
+            "stage": term.map_or(json!("unowned"), |term| json!(term.stage)),
+            "epoch": term.map(|term| term.epoch),
+            "committed": term.and_then(|term| term.committed),
+            "projected": term.and_then(|term| term.projected),
+            "forks": term.map_or(0, |term| term.forks),
+            "since_ms": term.and_then(|term| term.since_ms),
+        })
+    }
+
+    fn followers(&self) -> Value {
+        let nodes = self.heard.answering();
+        let all = nodes.flat_map(|(node, now)| now.followers.iter().map(move |it| (node, it)));
+        list(all, |(node, follower)| {
+            json!({
+                "shard": follower.shard.to_string(),
+                "region": self.world.region_name(node.region),
+                "node": self.world.name_of(node),
+                "lacks": follower.lacks,
+                "last_ts_ms": follower.last_ts_ms,
+            })
+        })
+    }
+}
+
+fn list<T>(items: impl IntoIterator<Item = T>, entry: impl Fn(T) -> Value) -> Value {
+    items.into_iter().map(entry).collect()
+}
