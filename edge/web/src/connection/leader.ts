@@ -46,10 +46,15 @@ export class Leader {
       Reflect.apply(client[message.method], client, message.args);
     } else if (message.kind === "enqueue") {
       const { id, operation } = message;
-      client.enqueue(operation, { id }).queued.then(
-        () => post({ kind: "queued", id }),
-        ({ code, message }: HearthError) => post({ kind: "queued", id, error: { code, message } }),
-      );
+      const { queued, acked } = client.enqueue(operation, { id });
+      // A slow disk can take longer than the mesh. Either one keeps the words.
+      Promise.any([queued, acked])
+        .catch(() => queued)
+        .then(
+          () => post({ kind: "queued", id }),
+          ({ code, message }: HearthError) =>
+            post({ kind: "queued", id, error: { code, message } }),
+        );
     }
   }
 

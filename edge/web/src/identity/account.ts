@@ -6,6 +6,8 @@ import type { Issuer } from "./config.ts";
 
 export interface Account {
   user: string;
+  /** What the provider calls the user. It fills an empty profile. */
+  name?: string;
   /** Absent after a dev login. */
   issuer?: Issuer;
 }
@@ -18,7 +20,9 @@ let firstToken: string | undefined;
 
 /** The prefix of everything that this browser keeps for an account. */
 export function scopeOf({ user, issuer }: Account): string {
-  return `hearth/${encodeURIComponent(issuer?.issuer ?? "dev")}/${encodeURIComponent(user)}/`;
+  // Two tenants may share a provider, each with a client of its own.
+  const source = issuer ? `${issuer.issuer} ${issuer.client_id}` : "dev";
+  return `hearth/${encodeURIComponent(source)}/${encodeURIComponent(user)}/`;
 }
 
 /** A tab keeps its own account, so two people can share a browser. A new tab takes the latest. */

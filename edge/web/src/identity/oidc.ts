@@ -59,7 +59,9 @@ export async function complete(answer: URLSearchParams): Promise<Account | undef
     options,
   );
   const tokens = await oauth.processAuthorizationCodeResponse(server, client, response);
-  const account = { user: await userOf(tokens.access_token), issuer };
+  const claims = oauth.getValidatedIdTokenClaims(tokens);
+  const name = (claims?.name ?? claims?.preferred_username)?.toString();
+  const account = { user: await userOf(tokens.access_token), name, issuer };
   if (tokens.refresh_token) await saveSecret(scopeOf(account), tokens.refresh_token);
   return signedIn(account, tokens.access_token);
 }

@@ -29,7 +29,7 @@ export class Conversation {
   readonly receipts: Receipts;
   /** The user is no member, or there is no such conversation. */
   readonly gone = signal(false);
-  /** The first message that was unread when the user came in. */
+  /** The first message that was unread when the user came in, or came back to the tab. */
   readonly firstUnread = signal<number | undefined>(undefined);
   readonly role = computed(
     () => this.group.value?.members.find(({ user_id }) => user_id === me)?.role ?? "member",
@@ -123,6 +123,8 @@ export class Conversation {
         if (this.gone.value) this.startOver();
         break;
       case "left":
+        // An answer that is on its way must not bring the conversation back.
+        this.groupReads++;
         this.gone.value = true;
     }
   }
@@ -136,7 +138,10 @@ export class Conversation {
     // The cursor never passes a hole: a live change may come before the ones that `follow` asked for.
     if (this.cursor && payload.ver === ver + 1) {
       const place = type === "message" ? payload : this.cursor;
-      this.cursor = { seq: place.seq, epoch: place.epoch, ver: payload.ver };
+      this.cursor = { seq: place.seq, epoch: payload.epoch, ver: payload.ver };
+    }
+    if (type === "message" && document.hidden && inbox.row(this.id)?.read_seq === payload.seq - 1) {
+      this.firstUnread.value = payload.seq;
     }
     this.timeline.apply(change);
     this.quoted.value = this.quoted.value.map((message) => amend(message, change, me));

@@ -56,13 +56,13 @@ export class Draft {
 
   /** `users` are those whom the text may mention. */
   async submit(users: string[]): Promise<void> {
-    const { text, editing } = this.content.value;
-    const taken = without(this.submitted, text);
+    const sent = this.content.value;
+    const taken = without(this.submitted, sent.text);
     if (!taken.trim()) return;
-    this.submitted = text;
+    this.submitted = sent.text;
     try {
       await enqueue(this.operation(taken.trimEnd(), users));
-      this.set(editing?.before ?? { text: without(taken, this.content.value.text) });
+      this.set(remainder(this.content.value, sent, taken));
       this.save();
     } finally {
       this.submitted = without(taken, this.submitted);
@@ -102,6 +102,21 @@ export class Draft {
     this.unsaved = true;
     this.saveSoon();
   }
+}
+
+/** What stays of the draft. The user may have typed on, or begun a reply or an edit, meanwhile. */
+function remainder(now: Content, sent: Content, taken: string): Content {
+  const text = without(taken, now.text);
+  if (sent.editing) {
+    const { before } = sent.editing;
+    return now.editing === sent.editing ? { ...before, text: before.text + text } : now;
+  }
+  if (now.editing)
+    return {
+      ...now,
+      editing: { ...now.editing, before: remainder(now.editing.before, sent, taken) },
+    };
+  return { text, replyTo: now.replyTo === sent.replyTo ? undefined : now.replyTo };
 }
 
 function without(prefix: string, text: string): string {

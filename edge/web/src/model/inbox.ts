@@ -21,6 +21,7 @@ const PREVIEW_CHARS = 160;
 
 const rows = signal(new Map<string, Row>());
 const changedAt = new Map<string, number>();
+const configuredAt = new Map<string, number>();
 const first = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
 const refreshSoon = coalesce(500, () => inBackground(refresh()));
@@ -74,8 +75,10 @@ export async function refresh(): Promise<void> {
     for (const entry of page.conversations) {
       const id = entry.conversation_id;
       missing.delete(id);
-      const justLeft = isFresh(id) && !next.has(id);
-      if (!justLeft) next.set(id, merge(entry, next.get(id), isFresh(id)));
+      const old = next.get(id);
+      const { settings } = old && (configuredAt.get(id) ?? 0) > since ? old : entry;
+      const justLeft = isFresh(id) && !old;
+      if (!justLeft) next.set(id, { ...merge(entry, old, isFresh(id)), settings });
     }
     rows.value = next;
     first.resolve();
@@ -120,6 +123,9 @@ export async function configure(id: string, body: PatchConversationSettings): Pr
 }
 
 export function apply(event: ClientEvent): void {
+  // The first read may miss what happened just before the session began.
+  if (event.type === "connected") setTimeout(refreshSoon, LAG_MS);
+  if (event.type === "settings") configuredAt.set(event.conversation, Date.now());
   if (!("conversation" in event) || !event.conversation) return;
   const id = event.conversation;
   const old = row(id);

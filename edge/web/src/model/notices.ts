@@ -37,10 +37,14 @@ const announceSoon = coalesce(1_000, () => {
   unannounced = { count: 0, last: "" };
 });
 
-/** Runs before the inbox takes the message, whose row tells a new message from a repeated one. */
+/** The last message told of, by conversation. Another tab's `follow` repeats messages. */
+const told = new Map<string, number>();
+
 export function notify({ conversation, payload }: EventOf<"message">): void {
   const row = inbox.row(conversation);
-  if (!row || payload.sender === me || payload.seq <= row.head_seq) return;
+  if (!row || payload.sender === me) return;
+  if (payload.seq <= Math.max(row.read_seq, told.get(conversation) ?? 0)) return;
+  told.set(conversation, payload.seq);
   const wanted = row.settings.notify === "all" || payload.mentions?.includes(me);
   const quiet =
     !wanted || inbox.isMuted(row) || row.settings.archived || availability.value === "dnd";

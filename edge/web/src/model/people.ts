@@ -9,7 +9,7 @@ import type {
   UserPayload,
 } from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
-import { cache, http, me, scoped, tabs } from "../connection/session.ts";
+import { account, cache, http, me, scoped, tabs } from "../connection/session.ts";
 import { recall, remember, stored } from "../storage/local.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
@@ -59,11 +59,12 @@ export async function restore(): Promise<void> {
 
 export async function refresh(): Promise<void> {
   asked.clear();
-  if (recall(scoped("listed"))) own.value = await http.get("/v1/users/me");
-  // The directory lists a user from their first change on, even an empty one.
-  else await update({});
-  remember(scoped("listed"), true);
+  own.value = await http.get("/v1/users/me");
   blocked.value = (await http.get("/v1/blocks")).user_ids;
+  if (recall(scoped("listed"))) return;
+  // The directory lists a user from their first change on, even an empty one.
+  await update(own.value.display_name ? {} : { display_name: account.name });
+  remember(scoped("listed"), true);
 }
 
 export async function update(body: PatchMe): Promise<void> {
@@ -84,8 +85,9 @@ export async function setBlocked(user: string, blocked: boolean): Promise<void> 
   apply({ type: "blocked", payload: { user_id: user, blocked } });
 }
 
-/** Watches these users, and as many earlier ones as fit. */
+/** Watches these users, and as many earlier ones as fit. Their profiles are read anew. */
 export function watch(users: string[]): void {
+  for (const user of users) asked.delete(user);
   const all = [...new Set([...users, ...watched])];
   watched = all.slice(0, WATCHED_MAX);
   if (all.length > WATCHED_MAX) tabs.call("unwatchPresence", all.slice(WATCHED_MAX));

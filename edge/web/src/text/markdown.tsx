@@ -2,21 +2,24 @@
 
 import { Lexer, type MarkedToken, type Token, type Tokens } from "marked";
 import type { ComponentChildren } from "preact";
-import { splitMentions } from "./mentions.ts";
+
+/** Renders a run of text outside of code. */
+type Prose = (text: string) => ComponentChildren;
 
 /** The lexer recurses once for each quote or list marker. */
 const TOO_DEEP = /^(?:[ \t]*(?:>|[-+*][ \t]|\d{1,9}[.)][ \t])){17}/m;
 /** Each delimiter can make the lexer scan the rest of its paragraph. */
 const DELIMITERS_MAX = 600;
+/** A run of blanks, or a word, costs the square of its length. */
+const RUN_MAX = 1_000;
 const CELLS_MAX = 1_000;
 
 /** Text that would cost too much to parse is shown as it was typed. */
-export function markdown(body: string, mentions: string[] = []): ComponentChildren {
+export function markdown(body: string, prose: Prose = String): ComponentChildren {
   const plain = <p dir="auto">{body}</p>;
-  if (TOO_DEEP.test(body) || (body.match(/[*_~`[<>|]/g)?.length ?? 0) > DELIMITERS_MAX)
-    return plain;
+  if (isCostly(body)) return plain;
   try {
-    return elements(Lexer.lex(body, { gfm: true, breaks: true }), mentions);
+    return elements(Lexer.lex(body, { gfm: true, breaks: true }), prose);
   } catch {
     return plain;
   }
@@ -30,12 +33,22 @@ export function excerpt(body: string): string {
     .replace(/\s+/g, " ");
 }
 
-function elements(tokens: Token[], mentions: string[]): ComponentChildren {
-  return tokens.map((token) => element(token as MarkedToken, mentions));
+function isCostly(body: string): boolean {
+  const delimiters = body.match(/[*_~`[<>|!]/g) ?? [];
+  const runs = body.match(/\s+|\S+/g) ?? [];
+  return (
+    delimiters.length > DELIMITERS_MAX ||
+    runs.some(({ length }) => length > RUN_MAX) ||
+    TOO_DEEP.test(body)
+  );
 }
 
-function element(token: MarkedToken, mentions: string[]): ComponentChildren {
-  const inner = "tokens" in token && token.tokens ? elements(token.tokens, mentions) : undefined;
+function elements(tokens: Token[], prose: Prose): ComponentChildren {
+  return tokens.map((token) => element(token as MarkedToken, prose));
+}
+
+function element(token: MarkedToken, prose: Prose): ComponentChildren {
+  const inner = "tokens" in token && token.tokens ? elements(token.tokens, prose) : undefined;
   switch (token.type) {
     case "space":
       return null;
@@ -53,13 +66,13 @@ function element(token: MarkedToken, mentions: string[]): ComponentChildren {
     case "code":
       return <pre dir="ltr">{token.text}</pre>;
     case "list":
-      return list(token, mentions);
+      return list(token, prose);
     case "list_item":
       return <li>{inner}</li>;
     case "checkbox":
       return token.checked ? "☑ " : "☐ ";
     case "table":
-      return table(token, mentions);
+      return table(token, prose);
     case "hr":
       return <hr />;
     case "br":
@@ -79,7 +92,7 @@ function element(token: MarkedToken, mentions: string[]): ComponentChildren {
     case "escape":
       return token.text;
     case "text":
-      return inner ?? highlight(token.text, mentions);
+      return inner ?? prose(token.text);
     case "def":
     case "html":
       return token.raw;
@@ -95,8 +108,8 @@ function link({ href, raw, text }: Tokens.Link | Tokens.Image, label: ComponentC
   );
 }
 
-function list({ ordered, start, items }: Tokens.List, mentions: string[]) {
-  const inner = elements(items, mentions);
+function list({ ordered, start, items }: Tokens.List, prose: Prose) {
+  const inner = elements(items, prose);
   return ordered ? (
     <ol dir="auto" start={Number(start)}>
       {inner}
@@ -106,13 +119,13 @@ function list({ ordered, start, items }: Tokens.List, mentions: string[]) {
   );
 }
 
-function table({ header, rows, raw }: Tokens.Table, mentions: string[]) {
+function table({ header, rows, raw }: Tokens.Table, prose: Prose) {
   // Short rows are padded, so a small text can make a huge table.
   if (header.length * rows.length > CELLS_MAX) return raw;
   const row = (cells: Tokens.TableCell[], Cell: "th" | "td") => (
     <tr>
       {cells.map((cell) => (
-        <Cell>{elements(cell.tokens, mentions)}</Cell>
+        <Cell>{elements(cell.tokens, prose)}</Cell>
       ))}
     </tr>
   );
@@ -121,11 +134,5 @@ function table({ header, rows, raw }: Tokens.Table, mentions: string[]) {
       <thead>{row(header, "th")}</thead>
       <tbody>{rows.map((cells) => row(cells, "td"))}</tbody>
     </table>
-  );
-}
-
-function highlight(text: string, mentions: string[]) {
-  return splitMentions(text, mentions).map((part, index) =>
-    index % 2 ? <bdi class="mention">@{part}</bdi> : part,
   );
 }

@@ -12,17 +12,19 @@ import { MessageRow } from "../message/row.tsx";
 import type { Place } from "./pane.tsx";
 import { useScroll } from "./scroll.ts";
 
+/** The height of a row until it is measured. */
+const ROW_PX = 72;
 const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
 
 export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
   const { timeline } = place;
-  const { viewport, list, shift, away, onScroll, onResize, reveal } = useScroll(place, rows);
+  const { viewport, list, shift, awayAt, onScroll, onResize, reveal } = useScroll(place, rows);
   const target = timeline.target.value;
   const [currentKey, setCurrentKey] = useState(() =>
     target.focus ? rows.find(({ message }) => message.seq === target.seq)?.key : undefined,
   );
   const found = rows.findIndex(({ key }) => key === currentKey);
-  const current = found < 0 ? rows.length - 1 : found;
+  const current = found < 0 ? rows.findLastIndex(({ key }) => !awayAt || key === awayAt) : found;
 
   // A new row is hidden until the list has measured it, and takes no focus before.
   const wantsFocus = useRef(Boolean(target.focus));
@@ -64,7 +66,8 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
           data={rows}
           shift={shift}
           bufferSize={400}
-          keepMounted={[current]}
+          itemSize={ROW_PX}
+          keepMounted={found < 0 ? [] : [found]}
           onScroll={onScroll}
           onResize={onResize}
         >
@@ -81,7 +84,7 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
           )}
         </Virtualizer>
       </div>
-      {away && <ToLatest place={place} />}
+      {awayAt && <ToLatest place={place} />}
     </div>
   );
 }

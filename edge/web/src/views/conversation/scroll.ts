@@ -8,6 +8,7 @@ import * as inbox from "../../model/inbox.ts";
 import { visible } from "../../model/notices.ts";
 import type { Row } from "../../model/rows.ts";
 import { inBackground } from "../../model/schedule.ts";
+import { route } from "../../route.ts";
 import type { Place } from "./pane.tsx";
 
 const AT_END_PX = 8;
@@ -22,7 +23,8 @@ export function useScroll(place: Place, rows: Row[]) {
   const { timeline } = place;
   const viewport = useRef<HTMLDivElement>(null);
   const list = useRef<VirtualizerHandle>(null);
-  const [away, setAway] = useState(false);
+  // The key of the last row in view, while the reader is away from the end.
+  const [awayAt, setAwayAt] = useState<string>();
   const last = useRef({ rows, offset: 0, sticks: false, timer: 0 }).current;
 
   // virtua wants `shift` in the very render that changes the start of the list.
@@ -31,10 +33,12 @@ export function useScroll(place: Place, rows: Row[]) {
 
   const check = () => {
     last.timer = 0;
-    if (!viewport.current?.clientHeight || !list.current) return;
+    // In a narrow window a panel may cover the list.
+    if (!viewport.current?.checkVisibility({ visibilityProperty: true }) || !list.current) return;
     const distance = distanceToEnd(viewport.current);
     if (distance < AT_END_PX && !timeline.window.value?.hasNewer) last.sticks = true;
-    setAway(!last.sticks && distance > AWAY_PX);
+    const away = !last.sticks && distance > AWAY_PX;
+    setAwayAt(away ? last.rows[lastInView(list.current)]?.key : undefined);
     report(place, last.rows, list.current, last.sticks);
   };
   const checkSoon = () => {
@@ -68,9 +72,15 @@ export function useScroll(place: Place, rows: Row[]) {
     if (viewport.current?.firstElementChild) observer.observe(viewport.current.firstElementChild);
     return () => observer.disconnect();
   }, []);
-  useEffect(checkSoon, [rows, visible.value, online.value, inbox.row(place.conversation.id)]);
+  useEffect(checkSoon, [
+    rows,
+    route.value,
+    visible.value,
+    online.value,
+    inbox.row(place.conversation.id),
+  ]);
 
-  return { viewport, list, shift, away, onScroll, onResize, reveal };
+  return { viewport, list, shift, awayAt, onScroll, onResize, reveal };
 }
 
 /** Tells the model what the reader sees. */
@@ -87,8 +97,12 @@ function report(
     : rows[list.findItemIndex(top + CONTEXT_PX)]?.message.seq || undefined;
   if (top < PREFETCH_PX) inBackground(timeline.extend("older"));
   if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
-  const seen = rows.slice(0, list.findItemIndex(bottom) + 1).findLast(({ message }) => message.seq);
+  const seen = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
   if (seen && visible.value && !timeline.thread) inbox.markRead(conversation.id, seen.message.seq);
+}
+
+function lastInView(list: VirtualizerHandle): number {
+  return list.findItemIndex(list.scrollOffset + list.viewportSize);
 }
 
 function distanceToEnd({ scrollHeight, scrollTop, clientHeight }: HTMLElement): number {

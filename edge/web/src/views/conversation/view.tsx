@@ -8,7 +8,7 @@ import { attempt } from "../../model/notices.ts";
 import { presence, profile, watch } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { go, paths } from "../../route.ts";
-import { isolate, t } from "../../text/language.ts";
+import { t } from "../../text/language.ts";
 import { brief } from "../../text/time.ts";
 import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, Dialog, show } from "../controls/dialog.tsx";
@@ -65,7 +65,7 @@ function Header({ conversation, details }: { conversation: Conversation; details
   const group = conversation.group.value;
   // Unasked, the edge tells nothing of a user who is offline.
   useEffect(() => watch(other ? [other] : []), [other]);
-  const facts = other
+  const [fact, remark] = other
     ? [seen(other), profile(other)?.status_text]
     : [group && t.memberCount(group.member_count), group?.topic];
   return (
@@ -76,7 +76,11 @@ function Header({ conversation, details }: { conversation: Conversation; details
         <h2 class="clip">
           <bdi>{row ? inbox.title(row) : "…"}</bdi>
         </h2>
-        <p class="hint clip">{facts.flatMap((fact) => (fact ? isolate(fact) : [])).join(" · ")}</p>
+        <p class="hint preview">
+          {fact}
+          {remark && " · "}
+          <bdi class="clip">{remark}</bdi>
+        </p>
       </div>
       {group && group.pins.length > 0 && (
         <button

@@ -9,6 +9,7 @@ import type { Row } from "../../model/rows.ts";
 import { paths } from "../../route.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt, markdown } from "../../text/markdown.tsx";
+import { splitMentions } from "../../text/mentions.ts";
 import { clock, day, daysBetween } from "../../text/time.ts";
 import { Avatar, hueOf } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
@@ -44,10 +45,12 @@ export const MessageRow = memo((props: Props) => {
   const inThread = Boolean(place.timeline.thread);
   const newDay = !previous || daysBetween(previous.ts_ms, message.ts_ms) !== 0;
   const unread = !inThread && place.conversation.firstUnread.value === message.seq;
+  const heading = [newDay && day(message.ts_ms), unread && t.unreadFromHere]
+    .filter(Boolean)
+    .join(" · ");
   const continues =
-    !newDay &&
-    !unread &&
-    previous.sender === message.sender &&
+    !heading &&
+    previous?.sender === message.sender &&
     previous.thread === message.thread &&
     message.ts_ms - previous.ts_ms < RUN_MS;
   return (
@@ -68,12 +71,11 @@ export const MessageRow = memo((props: Props) => {
       onMouseLeave={() => setHovered(false)}
       onKeyDown={(event) => runByKey(actionsOf(place, message), event)}
     >
-      {newDay && (
-        <h3 class="divider">
-          <span>{day(message.ts_ms)}</span>
+      {heading && (
+        <h3 class={unread ? "divider unread" : "divider"}>
+          <span>{heading}</span>
         </h3>
       )}
-      {unread && <p class="divider unread">{t.unreadFromHere}</p>}
       {message.thread && !inThread ? (
         <ThreadReply {...props} id={id} />
       ) : (
@@ -114,7 +116,10 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
 
 function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
   const { body, mentions, reply_to, seq, ts_ms } = message;
-  const content = useMemo(() => markdown(body, mentions), [body, mentions]);
+  const content = useMemo(
+    () => markdown(body, (text) => withMentions(text, mentions)),
+    [body, mentions],
+  );
   const absent = message.deleted ? t.deleted : message.body_kind && t.unreadable;
   return (
     <div class="bubble" data-mentioned={mentions?.includes(me)}>
@@ -138,6 +143,20 @@ function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
         )}
       </span>
     </div>
+  );
+}
+
+function withMentions(text: string, mentions: string[] = []) {
+  return splitMentions(text, mentions).map((part, index) =>
+    index % 2 ? <Mention user={part} /> : part,
+  );
+}
+
+function Mention({ user }: { user: string }) {
+  return (
+    <bdi class="mention" title={user}>
+      @{nameOf(user)}
+    </bdi>
   );
 }
 

@@ -1,0 +1,69 @@
+import type { MessagePayload, Page } from "@hearth/client";
+import { expect, test, vi } from "vitest";
+import type { Change } from "./changes.ts";
+import { MESSAGES_MAX, Timeline } from "./timeline.ts";
+
+const HEAD = 1_000;
+const origin = { epoch: 1, sender: "bob", ts_ms: 0 };
+
+vi.useFakeTimers();
+
+function message(seq: number, thread?: number): MessagePayload {
+  return { ...origin, seq, ver: seq, thread, message_id: `m${seq}`, device_id: "d", body: "old" };
+}
+
+function arrival(seq: number, thread?: number): Change {
+  return { type: "message", conversation: "c", payload: message(seq, thread) };
+}
+
+async function atEnd(): Promise<Timeline> {
+  const read = async ({ before = HEAD + 1, limit = 0 }: Page) => {
+    const messages = Array.from({ length: limit }, (_, index) => message(before - limit + index));
+    return { messages, head_seq: HEAD, ver: HEAD, has_more: true };
+  };
+  const timeline = new Timeline(read, "ann");
+  await timeline.load();
+  return timeline;
+}
+
+test("an edit that overtakes its page is not lost", async () => {
+  const timeline = await atEnd();
+  const page = timeline.extend("older");
+  timeline.apply({
+    type: "edited",
+    conversation: "c",
+    payload: { ...origin, seq: 850, ver: HEAD + 1, body: "new" },
+  });
+  await page;
+  expect(timeline.find(850)?.body).toBe("new");
+});
+
+test("a repeated reply shows once and counts once", async () => {
+  const timeline = await atEnd();
+  timeline.apply(arrival(HEAD + 1, HEAD));
+  timeline.apply(arrival(HEAD + 1, HEAD));
+  expect(timeline.window.value?.messages.slice(-2)).toMatchObject([
+    { seq: HEAD, thread_replies: 1 },
+    { seq: HEAD + 1 },
+  ]);
+});
+
+test("a message behind a hole waits for a page", async () => {
+  const timeline = await atEnd();
+  timeline.apply(arrival(HEAD + 2));
+  expect(timeline.find(HEAD + 2)).toBeUndefined();
+  expect(timeline.window.value?.hasNewer).toBe(true);
+});
+
+test.each([950, 1_400, undefined])(
+  "a flood leaves a bounded window around the reader at %s",
+  async (position) => {
+    const timeline = await atEnd();
+    timeline.position = position;
+    for (let seq = HEAD + 1; seq <= 2 * HEAD; seq++) timeline.apply(arrival(seq));
+    vi.runAllTimers();
+    expect(timeline.window.value?.messages).toHaveLength(MESSAGES_MAX);
+    expect(timeline.find(position ?? 2 * HEAD)).toBeDefined();
+  },
+  120_000,
+);

@@ -1,0 +1,99 @@
+import { expect } from "@playwright/test";
+import { Mesh } from "../support/mesh.ts";
+import { test } from "./support/stage.ts";
+import { Tab } from "./support/tab.ts";
+import { User } from "./support/user.ts";
+
+test("words written offline survive a reload and are sent once", async ({ stage }) => {
+  const [user, ravi] = [stage.user("quinn"), stage.user("ravi", "ap-south")];
+  const id = await ravi.direct(user);
+  const seq = await ravi.post(id, "Platform 4");
+  const quinn = await stage.signIn(user, id);
+  const { page } = quinn;
+  await quinn.cached("Platform 4");
+  await page.context().setOffline(true);
+  await page.reload();
+  await expect(quinn.bodies).toHaveText(["Platform 4"]);
+  await quinn.say("In a tunnel");
+  await quinn.say("A long one");
+  await quinn.composer.fill("Half a thou");
+  await page.reload();
+  await expect(quinn.bodies).toHaveText(["Platform 4", "In a tunnel", "A long one"]);
+  await expect(quinn.composer).toHaveValue("Half a thou");
+  await expect(quinn.connection).toHaveText("Offline · 2 messages wait");
+  await quinn.inspect("offline");
+
+  const body = { client_msg_id: "edit", body: "Platform 9" };
+  await ravi.http.patch("/v1/conversations/{id}/messages/{seq}", { path: { id, seq }, body });
+  await ravi.post(id, "It moved");
+  await page.context().setOffline(false);
+  const all = ["Platform 9", "It moved", "In a tunnel", "A long one"];
+  await expect(quinn.message("A long one")).toContainText("Saved");
+  await expect(quinn.bodies).toHaveText(all);
+  expect(await ravi.history(id)).toEqual(all);
+});
+
+test("two tabs share one socket, and the second takes over", async ({ stage }) => {
+  const [sam, tess] = [stage.user("sam"), stage.user("tess")];
+  const id = await sam.direct(tess);
+  const first = await stage.signIn(sam, id);
+  const second = new Tab(await first.page.context().newPage());
+  await second.page.goto(first.page.url());
+  await second.say("one");
+  await expect(first.message("one")).toContainText("Saved");
+  await tess.post(id, "two");
+  for (const tab of [first, second]) await expect(tab.bodies).toHaveText(["one", "two"]);
+  expect(first.sockets.filter((socket) => !socket.isClosed())).toHaveLength(1);
+  expect(second.sockets).toHaveLength(0);
+
+  await first.page.close();
+  await tess.post(id, "three");
+  await second.say("four");
+  await expect(second.message("four")).toContainText("Saved");
+  await expect(second.bodies).toHaveText(["one", "two", "three", "four"]);
+});
+
+test("a full storage is told, and the chat goes on", async ({ stage }) => {
+  const user = stage.user("uma");
+  const id = await user.group("Attic", []);
+  const uma = await stage.device();
+  await uma.page.goto(`${user.edge}/#/login/uma`);
+  const devtools = await uma.page.context().newCDPSession(uma.page);
+  await devtools.send("Storage.overrideQuotaForOrigin", { origin: user.edge, quotaSize: 1 });
+  await uma.press("Sign in");
+  await uma.inboxRow("Attic").click();
+  await uma.say("No room");
+  await expect(uma.connection).toContainText("cannot save");
+  await expect.poll(() => user.history(id)).toEqual(["No room"]);
+});
+
+test("a region dies under the page: no error, everything there, in order", async ({ stage }) => {
+  const mesh = await Mesh.up();
+  try {
+    const near = new User("vera", mesh.region("eu-west").edge);
+    const far = new User("will", mesh.region("us-east").edge);
+    const id = await near.group("Watch", [far], { home_region: "eu-west" });
+    const [vera, will] = [await stage.signIn(near, id), await stage.signIn(far, id)];
+    const lines = Array.from({ length: 9 }, (_, index) => `line ${index}`);
+    for (const line of lines.slice(0, 3)) await vera.say(line);
+    const killed = mesh.run("region", "kill", "eu-west");
+    for (const line of lines.slice(3, 6)) await vera.say(line);
+    await killed;
+    for (const line of lines.slice(6)) await vera.say(line);
+
+    await expect(will.bodies).toHaveText(lines, { timeout: 120_000 });
+    await will.say("All here");
+    for (const tab of [vera, will]) {
+      await expect(tab.bodies).toHaveText([...lines, "All here"]);
+      await expect(tab.page.getByRole("alert")).toHaveCount(0);
+    }
+    await expect(vera.connection).toHaveText(/^Connected to .(us-east|ap-south).$/);
+
+    // The page's own edge is gone, so only the service worker can start it.
+    await vera.cached("All here");
+    await vera.page.reload();
+    await expect(vera.bodies).toHaveText([...lines, "All here"]);
+  } finally {
+    await mesh.stop();
+  }
+});

@@ -1,0 +1,95 @@
+import { expect } from "@playwright/test";
+import { test } from "./support/stage.ts";
+
+test("a group is made, joined by link, governed and left", async ({ stage }) => {
+  const gil = await stage.signIn(stage.user("gil"));
+  await gil.press("New conversation", "Group");
+  await gil.page.getByLabel("Name", { exact: true }).fill("Choir");
+  await gil.page.getByLabel("Find people").fill("never-seen");
+  await gil.page.keyboard.press("Enter");
+  await gil.inspect("new group");
+  await gil.press("Create", "Details", "Invite link");
+  await gil.inspect("new invite link");
+  await gil.press("Create link");
+  const link = await gil.dialog.getByRole("textbox").inputValue();
+  await gil.inspect("invite link");
+  await gil.press("Close");
+
+  const hana = await stage.device();
+  await hana.page.goto(link);
+  await hana.page.getByLabel("Your name").fill("hana");
+  await hana.press("Sign in");
+  await expect(hana.page.getByText("You are invited")).toBeVisible();
+  await hana.inspect("invitation");
+  await hana.press("Join the conversation");
+  await expect(gil.header).toContainText("3 members");
+  await gil.inspect("details");
+
+  await gil.toggle("Members can post", false);
+  await expect(hana.page.getByText("Only admins post here")).toBeVisible();
+  await gil.page.getByRole("button", { name: /hana/ }).click();
+  await gil.page.getByRole("menuitem", { name: "Make admin" }).click();
+  await hana.press("Details", "Name and topic");
+  await hana.dialog.getByRole("textbox", { name: "Name" }).fill("Night choir");
+  await hana.inspect("name and topic");
+  await hana.press("Save");
+  await expect(gil.inboxRow("Night choir")).toBeVisible();
+  await hana.press("Leave", "Leave");
+  await expect(hana.inboxRow("choir")).toBeHidden();
+  await expect(gil.header).toContainText("2 members");
+});
+
+test("a channel's reader reacts but does not post, until they are removed", async ({ stage }) => {
+  const [ida, jon] = [await stage.signIn(stage.user("ida")), await stage.signIn(stage.user("jon"))];
+  await ida.press("New conversation", "Channel");
+  await ida.page.getByLabel("Name", { exact: true }).fill("News");
+  await ida.page.getByLabel("Find people").fill("jon");
+  await ida.press("Create");
+  await ida.say("The roof is mended");
+  await jon.inboxRow("News").click();
+  await expect(jon.page.getByText("Only admins post here")).toBeVisible();
+  await jon.act("roof", "React");
+  await jon.press("🎉");
+  await expect(ida.button("🎉 1")).toBeVisible();
+  await jon.inspect("channel");
+  await ida.press("Details", "Manage people");
+  await ida.page.getByLabel("Find people").fill("jon");
+  await ida.page.getByLabel("Action").selectOption("Remove");
+  await ida.inspect("manage people");
+  await ida.press("Save");
+  await expect(jon.page.getByText("You are not in this conversation")).toBeVisible();
+  await jon.inspect("removed");
+});
+
+test("the inbox counts, pins, mutes and archives alike on two devices", async ({ stage }) => {
+  const [kim, leo] = [stage.user("kim"), stage.user("leo")];
+  const [garden, market] = [await leo.group("Garden", [kim]), await leo.group("Market", [kim])];
+  const [desk, phone] = [await stage.signIn(kim), await stage.signIn(stage.user("kim", "us-east"))];
+  await expect(desk.page.locator(".inbox .name")).toHaveCount(2);
+  await leo.post(garden, "Frost tonight");
+  await leo.post(market, "Pears, @kim?", { mentions: ["kim"] });
+  await expect(desk.page.locator(".toast", { hasText: "Pears" })).toBeVisible();
+  await desk.inspect("toasts");
+  await expect(phone.page).toHaveTitle(/^\(2\)/);
+  const names = phone.page.locator(".inbox .name");
+  await phone.press("Mentions");
+  await expect(names).toHaveText(["Market"]);
+  await phone.press("All");
+
+  await desk.inboxRow("Garden").click();
+  await expect(phone.page).toHaveTitle(/^\(1\)/);
+  await desk.press("Details");
+  await desk.toggle("Pin to top", true);
+  await expect(names).toHaveText(["Garden", "Market"]);
+  await desk.page.getByLabel("Mute", { exact: true }).selectOption("1 hour");
+  await expect(phone.inboxRow("Garden").getByLabel("Muted")).toBeVisible();
+  await desk.page.getByRole("link", { name: "Hearth" }).click();
+  await leo.post(garden, "And snow");
+  await expect(phone.inboxRow("Garden").getByLabel("1 new message")).toBeVisible();
+  await expect(phone.page).toHaveTitle(/^\(1\)/);
+  await desk.page.goBack();
+  await desk.toggle("Archived", true);
+  await expect(names).toHaveText(["Market"]);
+  await phone.press("Archive");
+  await expect(names).toHaveText(["Garden"]);
+});

@@ -1,0 +1,106 @@
+// Real IRC history, read from its end to its start. It also prints the figures of docs/performance.md.
+
+import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { expect, type Page } from "@playwright/test";
+import { ROOT } from "../support/mesh.ts";
+import { test } from "./support/stage.ts";
+import type { Tab } from "./support/tab.ts";
+
+const LOGS = process.env.HEARTH_IRC_LOGS ?? join(ROOT, "../shared/data/ubuntu-irc");
+const MESSAGES = 5_000;
+/** So many that each stays within one user's burst. */
+const AUTHORS = 100;
+
+test.skip(
+  !existsSync(LOGS) && !process.env.HEARTH_CI,
+  "set HEARTH_IRC_LOGS to the ubuntu-irc logs",
+);
+
+test("5,000 messages scroll by without a jump", async ({ stage }) => {
+  test.slow();
+  const [host, reader] = [stage.user("xia"), stage.user("yann")];
+  const authors = Array.from({ length: AUTHORS }, (_, index) => stage.user(`irc-${index}`));
+  const id = await host.group("#ubuntu", [reader, ...authors]);
+  const lines = ircLines();
+  await Promise.all(
+    authors.map(async (author) => {
+      for (let sent = 0; sent < MESSAGES / AUTHORS; sent++)
+        await author.post(id, lines.shift() ?? "");
+    }),
+  );
+
+  const tab = await stage.signIn(reader, id);
+  const row = (seq: number) => tab.feed.locator(`[aria-posinset="${seq}"]`);
+  await expect(row(1), "it opens at the first unread message").toBeInViewport();
+  await tab.page.locator(".to-latest").click();
+  await expect(row(MESSAGES)).toBeInViewport();
+  await expect(row(await host.post(id, "At the end")), "the end sticks").toBeInViewport();
+  const heapBefore = await heapMb(tab.page);
+
+  await tab.feed.evaluate((feed) => feed.scrollBy(0, -900));
+  const reading = await anchor(tab);
+  await host.post(id, "Out of sight");
+  await expect(tab.inboxRow("#ubuntu")).toContainText("Out of sight");
+  expect(await anchor(tab), "a new message moves nothing").toEqual(reading);
+
+  const pages = await scrollToStart(tab);
+  expect(pages).toBeGreaterThanOrEqual(MESSAGES / 100 - 1);
+  await expect(row(1)).toBeInViewport();
+  expect(await tab.feed.getByRole("article").count()).toBeLessThan(60);
+  const heapAfter = await heapMb(tab.page);
+  expect(heapAfter).toBeLessThan(heapBefore + 10);
+  console.log(`heap: ${heapBefore} MB, and ${heapAfter} MB after ${pages} more pages`);
+});
+
+/** Holds each page back until the list is at rest, and compares the anchor before and after it. */
+async function scrollToStart(tab: Tab): Promise<number> {
+  let gate = Promise.resolve();
+  await tab.page.route(/messages\?before=/, (route) => gate.then(() => route.continue()));
+  for (let pages = 0; ; pages++) {
+    let release = () => {};
+    gate = new Promise((resolve) => {
+      release = resolve;
+    });
+    const before = await anchor(tab, { atTop: true });
+    if (before.seq === 1) return pages;
+    release();
+    await tab.page.waitForFunction(() => document.querySelector("[role=feed]")?.scrollTop);
+    expect(await anchor(tab, { seq: before.seq })).toEqual(before);
+  }
+}
+
+/** A message in view and its place on the screen, once the list has been still for some frames. */
+function anchor(tab: Tab, wanted: { seq?: number; atTop?: boolean } = {}) {
+  return tab.feed.evaluate(async (feed, { seq, atTop }) => {
+    const box = feed.getBoundingClientRect();
+    for (let still = 0, last = ""; ; ) {
+      if (atTop) feed.scrollTo(0, 0);
+      await new Promise(requestAnimationFrame);
+      const row = seq
+        ? feed.querySelector(`[aria-posinset="${seq}"]`)
+        : document.elementFromPoint(box.left + 4, box.top + 4)?.closest("article");
+      const place = {
+        seq: Number(row?.ariaPosInSet),
+        top: row?.querySelector(".body")?.getBoundingClientRect().top,
+      };
+      const now = JSON.stringify([place, feed.scrollTop]);
+      still = now === last && (row || seq) ? still + 1 : 0;
+      last = now;
+      if (still === 4) return place;
+    }
+  }, wanted);
+}
+
+async function heapMb(page: Page): Promise<number> {
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send("HeapProfiler.collectGarbage");
+  return Math.round((await devtools.send("Runtime.getHeapUsage")).usedSize / 1e5) / 10;
+}
+
+function ircLines(): string[] {
+  return readdirSync(LOGS)
+    .filter((name) => name.endsWith(".raw.txt"))
+    .flatMap((name) => readFileSync(join(LOGS, name), "utf8").split("\n"))
+    .flatMap((line) => /^\[[\d:]+\] <[^>]+> (\S.*)/.exec(line)?.[1] ?? []);
+}

@@ -1,0 +1,70 @@
+// What the page weighs and how it starts. The times are printed for docs/performance.md, never asserted.
+
+import { readdirSync, readFileSync } from "node:fs";
+import { basename, join } from "node:path";
+import { gzipSync } from "node:zlib";
+import { expect, type Page } from "@playwright/test";
+import { ROOT } from "../support/mesh.ts";
+import { test } from "./support/stage.ts";
+
+const DIST = join(ROOT, "edge/web/dist");
+/** Lighthouse's "slow 4G". */
+const SLOW = {
+  offline: false,
+  latency: 150,
+  downloadThroughput: 200_000,
+  uploadThroughput: 93_750,
+};
+
+test("the page keeps its budgets, can be installed, and paints from its cache", async ({
+  stage,
+}) => {
+  const user = stage.user("zoe");
+  await user.post(await user.group("Porch", []), "Good morning");
+  const zoe = await stage.device();
+  const { page } = zoe;
+  const loaded = new Set<string>();
+  page.on("request", (request) => loaded.add(basename(request.url())));
+  const devtools = await page.context().newCDPSession(page);
+  await devtools.send("Network.enable");
+  await devtools.send("Network.emulateNetworkConditions", SLOW);
+  await page.goto(`${user.edge}/#/login/zoe`);
+  console.log(`first paint over slow 4G: ${await firstPaintMs(page)} ms`);
+  await devtools.detach();
+  await zoe.press("Sign in");
+  await zoe.inboxRow("Porch").click();
+  await zoe.cached("Good morning");
+
+  const files = readdirSync(DIST, { recursive: true, encoding: "utf8" }).filter((name) =>
+    name.includes("."),
+  );
+  const first = files.filter((name) => loaded.has(basename(name)));
+  console.log(`gzip: first load ${gzipBytes(first)} bytes, all ${gzipBytes(files)} bytes`);
+  expect(first).toContain("assets/index.js");
+  expect(gzipBytes(first)).toBeLessThanOrEqual(90_000);
+  expect(gzipBytes(files)).toBeLessThanOrEqual(250_000);
+
+  const manifest = await (await page.context().newCDPSession(page)).send("Page.getAppManifest");
+  expect(manifest.errors).toEqual([]);
+  await expect(
+    await page.request.get(
+      new URL(JSON.parse(manifest.data ?? "").icons[0].src, manifest.url).href,
+    ),
+  ).toBeOK();
+
+  await page.context().setOffline(true);
+  await page.reload();
+  console.log(`first paint from the cache: ${await firstPaintMs(page)} ms`);
+  await expect(zoe.bodies).toHaveText(["Good morning"]);
+});
+
+function gzipBytes(files: string[]): number {
+  return files.reduce((sum, name) => sum + gzipSync(readFileSync(join(DIST, name))).length, 0);
+}
+
+async function firstPaintMs(page: Page): Promise<number> {
+  const paint = await page.waitForFunction(
+    () => performance.getEntriesByName("first-contentful-paint")[0]?.startTime,
+  );
+  return Math.round(Number(await paint.jsonValue()));
+}

@@ -1,0 +1,68 @@
+// The stories share one mesh, and each has users of its own.
+// Every story fails on an uncaught error or a violation of the CSP in any of its tabs.
+
+import { type Browser, type BrowserContext, test as base, expect } from "@playwright/test";
+import { Mesh } from "../../support/mesh.ts";
+import { Tab, WIDE } from "./tab.ts";
+import { User } from "./user.ts";
+
+class Stage {
+  readonly faults: string[] = [];
+  readonly devices: BrowserContext[] = [];
+
+  constructor(
+    private readonly browser: Browser,
+    private readonly mesh: Mesh,
+  ) {}
+
+  user(id: string, region = "eu-west"): User {
+    return new User(id, this.mesh.region(region).edge);
+  }
+
+  /** A blank tab in a browser with a storage of its own. */
+  async device(): Promise<Tab> {
+    const context = await this.browser.newContext({
+      viewport: WIDE,
+      locale: "en-GB",
+      reducedMotion: "reduce",
+    });
+    this.devices.push(context);
+    context.setDefaultTimeout(30_000);
+    context.on("weberror", (fault) => this.faults.push(String(fault.error().stack)));
+    await context.addInitScript(() =>
+      addEventListener("securitypolicyviolation", ({ violatedDirective, blockedURI }) => {
+        if (location.pathname === "/")
+          throw new Error(`CSP: ${violatedDirective} refused ${blockedURI}`);
+      }),
+    );
+    return new Tab(await context.newPage());
+  }
+
+  /** Signs the user in on a new device, at a conversation if one is given. */
+  async signIn(user: User, conversation?: string): Promise<Tab> {
+    const tab = await this.device();
+    await tab.page.goto(`${user.edge}/${conversation ? `#/c/${conversation}` : ""}`);
+    await tab.page.getByLabel("Your name").fill(user.id);
+    await tab.page.keyboard.press("Enter");
+    await expect(tab.connection).toContainText("Connected");
+    return tab;
+  }
+}
+
+export const test = base.extend<{ stage: Stage }, { mesh: Mesh }>({
+  mesh: [
+    // biome-ignore lint/correctness/noEmptyPattern: Playwright reads a fixture's needs from it.
+    async ({}, use) => {
+      const mesh = await Mesh.up();
+      await use(mesh);
+      await mesh.stop();
+    },
+    { scope: "worker" },
+  ],
+  stage: async ({ browser, mesh }, use) => {
+    const stage = new Stage(browser, mesh);
+    await use(stage);
+    for (const device of stage.devices) await device.close();
+    expect(stage.faults).toEqual([]);
+  },
+});

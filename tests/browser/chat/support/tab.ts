@@ -1,0 +1,105 @@
+// One tab of the chat, in the words of the person who uses it.
+
+import { expect, type Page, type WebSocket } from "@playwright/test";
+import { expectAccessible } from "../../support/axe.ts";
+
+export const WIDE = { width: 1_200, height: 760 };
+export const NARROW = { width: 380, height: 760 };
+
+export class Tab {
+  readonly sockets: WebSocket[] = [];
+
+  constructor(readonly page: Page) {
+    page.on("websocket", (socket) => this.sockets.push(socket));
+  }
+
+  get composer() {
+    return this.page.getByRole("textbox", { name: "Write a message" });
+  }
+
+  get feed() {
+    return this.page.getByRole("feed", { name: "Messages" });
+  }
+
+  get bodies() {
+    return this.feed.locator(".body");
+  }
+
+  get header() {
+    return this.page.locator(".conversation > header");
+  }
+
+  get connection() {
+    return this.page.getByRole("status");
+  }
+
+  get dialog() {
+    return this.page.getByRole("dialog");
+  }
+
+  message(text: string) {
+    return this.feed
+      .getByRole("article")
+      .filter({ has: this.page.locator(".body", { hasText: text }) });
+  }
+
+  inboxRow(name: string) {
+    return this.page.locator(".inbox-row", { has: this.page.locator(".name", { hasText: name }) });
+  }
+
+  button(name: string) {
+    return this.page.getByRole("button", { name, exact: true });
+  }
+
+  /** Presses buttons in turn. A dialog's come last in the page. */
+  async press(...names: string[]): Promise<void> {
+    for (const name of names) await this.button(name).last().click();
+  }
+
+  async toggle(name: string, checked: boolean): Promise<void> {
+    await this.page.getByRole("switch", { name, checked: !checked }).click();
+    await expect(this.page.getByRole("switch", { name, checked })).toBeVisible();
+  }
+
+  async say(text: string): Promise<void> {
+    await this.composer.fill(text);
+    await this.composer.press("Enter");
+    await expect(this.composer).toHaveValue("");
+  }
+
+  /** Uses the toolbar of a message, and then perhaps its menu. */
+  async act(text: string, button: string, item?: string): Promise<void> {
+    await expect(this.message(text)).toHaveAttribute("aria-posinset");
+    await this.message(text).click({ position: { x: 2, y: 2 } });
+    await this.message(text).getByRole("button", { name: button, exact: true }).click();
+    if (item) await this.page.getByRole("menuitem", { name: item }).click();
+  }
+
+  /** Waits until the page could start without a network and still show this text. */
+  async cached(text: string): Promise<void> {
+    await expect
+      .poll(() => this.page.evaluate(() => Boolean(navigator.serviceWorker.controller)))
+      .toBe(true);
+    await expect.poll(() => this.page.evaluate(cachedWindows)).toContain(text);
+  }
+
+  /** Runs axe, dark and light. With HEARTH_SCREENSHOTS it also leaves pictures in that folder. */
+  async inspect(view: string): Promise<void> {
+    await expectAccessible(this.page, view);
+    const folder = process.env.HEARTH_SCREENSHOTS;
+    for (const colorScheme of folder ? (["dark", "light"] as const) : []) {
+      await this.page.emulateMedia({ colorScheme });
+      await this.page.screenshot({ path: `${folder}/${view}, ${colorScheme}.png` });
+    }
+  }
+}
+
+async function cachedWindows(): Promise<string> {
+  const answer = <T>(request: IDBRequest<T>) =>
+    new Promise<T>((resolve) => request.addEventListener("success", () => resolve(request.result)));
+  const cache = (await indexedDB.databases()).find(({ name }) => name?.endsWith("/cache"));
+  const database = await answer(indexedDB.open(cache?.name ?? ""));
+  const values = await answer(database.transaction("values").objectStore("values").getAll());
+  database.close();
+  return JSON.stringify(values.map((value) => value.window));
+}

@@ -1,0 +1,45 @@
+// A user without a browser, who sets the scene and checks what the mesh holds.
+
+import { randomUUID } from "node:crypto";
+import { type CreateGroup, Http, type MessageContent } from "@hearth/client";
+
+export class User {
+  readonly http: Http;
+
+  constructor(
+    readonly id: string,
+    readonly edge: string,
+  ) {
+    const edges = [edge];
+    let login: Promise<{ token: string }> | undefined;
+    const token = async () => {
+      login ??= new Http({ edges }).post("/v1/dev/token", { body: { user: id } });
+      return (await login).token;
+    };
+    this.http = new Http({ edges, token, httpTimeoutMs: 120_000 });
+  }
+
+  async group(name: string, others: User[], more: Partial<CreateGroup> = {}): Promise<string> {
+    const body = { name, members: others.map(({ id }) => id), ...more };
+    return (await this.http.post("/v1/groups", { body })).conversation_id;
+  }
+
+  async direct(other: User): Promise<string> {
+    const body = { kind: "direct", user_id: other.id } as const;
+    return (await this.http.post("/v1/conversations", { body })).conversation_id;
+  }
+
+  async post(
+    conversation_id: string,
+    text: string,
+    more: Partial<MessageContent> = {},
+  ): Promise<number> {
+    const body = { conversation_id, client_msg_id: randomUUID(), body: text, ...more };
+    return (await this.http.post("/v1/messages", { body })).seq;
+  }
+
+  async history(id: string): Promise<string[]> {
+    const { messages } = await this.http.get("/v1/conversations/{id}/messages", { path: { id } });
+    return messages.map(({ body }) => body);
+  }
+}
