@@ -731,7 +731,7 @@ paths:
       operationId: readStatus
       tags: [admin]
       summary: How the process stands
-      description: "The fields of one node of a real deployment. `hearth up` shows a whole region here: as `hearth region status --json` does."
+      description: "The fields of one node. `hearth up` shows a core of the region, and adds the region's `name`, `zones`, `nodes`, `store` and `cut_from`."
       security: []
       responses:
         "200":
@@ -747,7 +747,7 @@ paths:
                   region: { type: string }
                   role: { type: string, enum: [core, edge] }
                   version: { type: string }
-                  state: { type: string, enum: [starting, serving, draining, drained, ending] }
+                  state: { type: string, enum: [starting, serving, draining, drained, ending, killed] }
                   draining: { type: boolean, description: "It gives away what it has, or has done so." }
                   ready: { type: boolean }
                   reasons: { type: array, items: { type: string } }
@@ -805,7 +805,7 @@ paths:
       operationId: drainNode
       tags: [admin]
       summary: Give away shards or sessions, and take nothing new
-      description: "Only nodes of a real deployment take orders. `/status` tells how far it is."
+      description: "Only nodes of a real deployment have this route. `/status` tells how far it is."
       security: &operators
         - operatorToken: []
       responses:
@@ -1000,6 +1000,175 @@ paths:
           content:
             text/plain:
               schema: { type: string }
+  /console:
+    servers: *admin
+    get:
+      operationId: findConsole
+      tags: [admin]
+      summary: The way to the console
+      security: []
+      responses:
+        "307":
+          description: "To `/console/`."
+        default: *refused
+  /console/:
+    servers: *admin
+    get:
+      operationId: readConsole
+      tags: [admin]
+      summary: The page of the console
+      security: []
+      responses:
+        "200":
+          description: "The page."
+          content:
+            text/html:
+              schema: { type: string }
+        default: *refused
+  /console/{file}:
+    servers: *admin
+    get:
+      operationId: readConsoleFile
+      tags: [admin]
+      summary: A file of that page
+      security: []
+      parameters:
+        - { name: file, in: path, required: true, schema: { type: string } }
+      responses:
+        "200":
+          description: "The file."
+        default: *refused
+  /v1/mesh:
+    servers: *admin
+    get:
+      operationId: readMesh
+      tags: [admin]
+      summary: The whole mesh
+      security: []
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
+  /v1/mesh/stream:
+    servers: *admin
+    get:
+      operationId: watchMesh
+      tags: [admin]
+      summary: The whole mesh, live
+      security: []
+      responses:
+        "200":
+          description: "Events `snapshot`, `patch`, `event` and `order`."
+          content:
+            text/event-stream:
+              schema: { type: string }
+        default: *refused
+  /v1/mesh/events:
+    servers: *admin
+    get:
+      operationId: listMeshEvents
+      tags: [admin]
+      summary: What the nodes have seen and done
+      security: []
+      parameters:
+        - { name: after, in: query, schema: { type: integer } }
+        - { name: limit, in: query, schema: { type: integer } }
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: array, items: { type: object } }
+        default: *refused
+  /v1/mesh/history:
+    servers: *admin
+    get:
+      operationId: readMeshHistory
+      tags: [admin]
+      summary: Figures of each second
+      security: []
+      parameters:
+        - { name: window_s, in: query, schema: { type: integer } }
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: array, items: { type: object } }
+        default: *refused
+  /v1/mesh/latency:
+    servers: *admin
+    get:
+      operationId: readMeshLatency
+      tags: [admin]
+      summary: Latency from edge regions to homes
+      security: []
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: array, items: { type: object } }
+        default: *refused
+  /v1/orders/{id}:
+    servers: *admin
+    get:
+      operationId: readOrder
+      tags: [admin]
+      summary: One order
+      security: []
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: integer } }
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: object }
+        default: *refused
+  /v1/orders:
+    servers: *admin
+    get:
+      operationId: listOrders
+      tags: [admin]
+      summary: The orders that this console has taken
+      security: []
+      responses:
+        "200":
+          description: "docs/console.md lists the fields."
+          content:
+            application/json:
+              schema: { type: array, items: { type: object } }
+        default: *refused
+    post:
+      operationId: giveOrder
+      tags: [admin]
+      summary: Give an order, or ask what it would do
+      security: *operators
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              required: [kind]
+              additionalProperties: false
+              properties:
+                kind: { type: string, enum: [drain, undrain, failover, failback, move, kill, restore, cut, heal] }
+                region: { type: string }
+                node: { type: string }
+                conversation: { type: string }
+                to: { type: string, description: A region. }
+                accept_loss: { type: boolean }
+                dry_run: { type: boolean }
+                reason: { type: string, maxLength: 200, description: "Required, except in a dry run." }
+      responses:
+        "200": { description: "Of a dry run: `{plan}`. Nothing has changed." }
+        "202": { description: "`{order}`. It is being carried out." }
+        default: *refused
 components:
   securitySchemes:
     identityToken:

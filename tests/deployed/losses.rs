@@ -2,7 +2,8 @@
 //! with it.
 
 use hearth_stories::deployment::{Deployment, Node, NodeRole};
-use hearth_stories::eventually;
+use hearth_stories::{eventually, http};
+use serde_json::Value;
 
 /// Each of these of the node's gauges has this value.
 async fn until(node: &Node, gauges: &[&str], value: u8) {
@@ -11,6 +12,29 @@ async fn until(node: &Node, gauges: &[&str], value: u8) {
         gauges.iter().all(|gauge| metrics.contains(&format!("\n{gauge} {value}\n"))).then_some(())
     })
     .await;
+}
+
+/// The node's console answers this path with something that is `wanted`.
+async fn console_shows(node: &Node, path: &str, wanted: impl Fn(&Value) -> bool) {
+    eventually(&format!("{path} of {} shows the mesh as it is", node.name), || async {
+        let answer = http::request("GET", &node.admin(), path, None, "").await.ok()?;
+        wanted(&answer.body).then_some(())
+    })
+    .await;
+}
+
+fn entries(list: &Value) -> impl Iterator<Item = &Value> {
+    list.as_array().into_iter().flatten()
+}
+
+/// The nodes of the first region are in this state, all others serve, and so does every multi-region
+/// shard.
+fn is_mesh_with(first_region: &str, mesh: &Value) -> bool {
+    let state = |node: &Value| if node["region"] == "eu-west" { first_region } else { "serving" };
+    let is_served = |shard: &Value| shard["class"] == "region" || shard["stage"] == "serving";
+    entries(&mesh["nodes"]).any(|node| node["region"] == "eu-west")
+        && entries(&mesh["nodes"]).all(|node| node["state"] == state(node))
+        && entries(&mesh["shards"]).all(is_served)
 }
 
 const REGION: [&str; 1] = ["hearth_region_reachable{region=\"eu-west\"}"];
@@ -47,9 +71,14 @@ impl<'a> Survivors<'a> {
         self.nodes.iter().filter(|node| node.role == NodeRole::Core)
     }
 
-    /// Every metric and every status.
+    /// Every metric, every console and every status.
     pub(crate) async fn tell_the_loss(&self) {
         self.say(0).await;
+        for node in &self.nodes {
+            console_shows(node, "/v1/mesh", |mesh| is_mesh_with("silent", mesh)).await;
+            let of_a_peer = |it: &Value| it["kind"] == "region.lost" && it["node"] != *node.name;
+            console_shows(node, "/v1/mesh/events", |all| entries(all).any(of_a_peer)).await;
+        }
         for core in self.cores() {
             let status = core.status().await.unwrap();
             let reasons = status["reasons"].to_string();
@@ -64,6 +93,7 @@ impl<'a> Survivors<'a> {
     /// Every metric; and every log has a warning for each loss, and one for each return.
     pub(crate) async fn tell_the_return(&self) {
         self.say(1).await;
+        console_shows(self.nodes[0], "/v1/mesh", |mesh| is_mesh_with("serving", mesh)).await;
         for (node, mark) in self.nodes.iter().zip(&self.marks) {
             let logged = node.logged_since(*mark);
             let warnings: Vec<_> = logged

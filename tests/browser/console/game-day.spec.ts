@@ -1,0 +1,155 @@
+// A game day at the console of `hearth up`. The page comes from eu-west, the region that is killed.
+
+import { expect, type Page, test } from "@playwright/test";
+import { expectAccessible } from "../support/axe.ts";
+import { Mesh } from "../support/mesh.ts";
+import { begin, card, confirm, fillIn, show, unlock } from "./operator.ts";
+import { Writer } from "./writer.ts";
+
+test.describe.configure({ mode: "serial" });
+
+let mesh: Mesh;
+let page: Page;
+let admin: string;
+let secret: string;
+let group: string;
+const errors: string[] = [];
+
+const read = async (path: string) => (await fetch(admin + path)).json();
+
+test.beforeAll(async ({ browser }) => {
+  mesh = await Mesh.up();
+  admin = mesh.region("eu-west").admin;
+  const printed = JSON.parse(await mesh.run("console", "--json"));
+  expect(printed.url).toBe(`${admin}/console/`);
+  secret = printed.secret;
+  group = await (await Writer.at(mesh, "eu-west", "ann")).group(["bob"]);
+  await (await Writer.at(mesh, "us-east", "bob")).keepWriting(group);
+  page = await browser.newPage();
+  page.on("pageerror", (error) => errors.push(error.message));
+  page.on(
+    "console",
+    (line) => /Security Policy|Trusted/.test(line.text()) && errors.push(line.text()),
+  );
+  await page.goto(printed.url);
+});
+
+test.afterEach(() => expect(errors).toEqual([]));
+
+test.afterAll(async () => {
+  await page?.close();
+  await mesh?.stop();
+});
+
+test("it shows the mesh, and Bob's messages from the edge to their home", async () => {
+  await expect(page.getByRole("status")).toContainText("All regions are up");
+  await expect(card(page, "Mesh")).toContainText(/\d ms/);
+  await expect(card(page, "us-east")).toContainText("1 session");
+  const row = card(page, "Latency, last minute").getByRole("row", { name: /^us-east/ });
+  await expect(row.getByRole("cell")).toHaveText([/p99/, "–", "–"]);
+  const measured = { p50: expect.any(Number), p99: expect.any(Number) };
+  await expect
+    .poll(() => read("/v1/mesh/latency"))
+    .toMatchObject([{ from: "us-east", home: "eu-west", deliver_ms: measured }]);
+  await expect
+    .poll(() => read("/v1/mesh/history"))
+    .toContainEqual(
+      expect.objectContaining({ sessions: 1, commit_ms: measured, ack_ms: measured }),
+    );
+  expect(await read("/status")).toMatchObject({ node: "eu-west/core/1", state: "serving" });
+});
+
+test("a foreign Host is refused, except for probes and scrapes", async ({ browser, request }) => {
+  // Chromium takes every name under `localhost` to loopback, as a rebinding DNS server would.
+  const foreign = await browser.newPage();
+  const answer = await foreign.goto(`http://evil.localhost:${new URL(admin).port}/console/`);
+  expect(answer?.status()).toBe(403);
+  await foreign.close();
+  const get = (path: string) => request.get(admin + path, { headers: { host: "hearth.svc:9400" } });
+  for (const path of ["/status", "/v1/mesh", "/v1/mesh/stream", "/v1/orders"]) {
+    expect((await get(path)).status(), path).toBe(403);
+  }
+  expect(await (await get("/healthz")).text()).toBe("ok\n");
+  expect(await (await get("/readyz")).json()).toHaveProperty("ready");
+  expect(await (await get("/metrics")).text()).toMatch(
+    /edge_ack_seconds_count{home="eu-west"} [1-9]/,
+  );
+});
+
+test("an order without the secret is refused", async ({ request }) => {
+  const data = { kind: "kill", region: "eu-west", reason: "mischief" };
+  expect((await request.post(`${admin}/v1/orders`, { data })).status()).toBe(401);
+  const dialog = await begin(page, "Kill eu-west");
+  await unlock(dialog, "a guess");
+  await expect(dialog.getByRole("alert")).toContainText("not the secret");
+  await expectAccessible(page, "the question for the secret");
+  await page.keyboard.press("Escape");
+  expect(await read("/v1/orders")).toEqual([]);
+});
+
+test("a region is killed, and the timeline shows detection, takeover and pause", async () => {
+  const dialog = await begin(page, "Kill eu-west");
+  await unlock(dialog, secret);
+  await expect(dialog).toContainText("would go to us-east/core/");
+  await expect(dialog).toContainText("8 shards would not be served");
+  await expect(await fillIn(dialog, "us-east")).toBeDisabled();
+  await expect(await fillIn(dialog, "eu-west", " ")).toBeDisabled();
+  await confirm(dialog, "eu-west");
+
+  await expect(page.getByRole("status")).toContainText("eu-west is killed");
+  await expect(card(page, "us-east")).toContainText("acts for eu-west");
+  await show(page, "Timeline");
+  await expect(card(page, "Events")).toContainText("eu-west is lost");
+  await expect(page.getByRole("figure")).toContainText(/Detection\d.*Takeover\d.*Pause\d/);
+  await expect(card(page, "Events")).toContainText(
+    "kill eu-west: ordered from 127.0.0.1: game day",
+  );
+  expect(await read("/v1/orders/1")).toMatchObject({ kind: "kill", state: "done" });
+  expect(await read("/status")).toMatchObject({ state: "killed", ready: false });
+});
+
+test("every view is accessible and fits a phone, from the dead region's listener", async () => {
+  await page.setViewportSize({ width: 380, height: 800 });
+  await page.reload();
+  await expect(card(page, "Events")).toContainText("eu-west is lost");
+  for (const view of ["Timeline", "Nodes", "Shards", "Traffic", "Orders", "Overview"]) {
+    await show(page, view);
+    await expectAccessible(page, view);
+    expect(await page.evaluate(() => document.documentElement.scrollWidth), view).toBe(380);
+  }
+  await page.setViewportSize({ width: 1280, height: 900 });
+});
+
+test("a dry run of a failover says what would be missing, and changes nothing", async () => {
+  const dialog = await begin(page, "Fail over eu-west");
+  // The reload has forgotten it.
+  await unlock(dialog, secret);
+  await expect(dialog).toContainText("would be missing until eu-west returns");
+  await expect(dialog.getByRole("row", { name: /z1-r1-region-\d \d+ frame/ })).toHaveCount(4);
+  const submit = await fillIn(dialog, "eu-west");
+  await expect(submit).toBeDisabled();
+  await dialog.getByLabel("I accept").check();
+  await expect(submit).toBeEnabled();
+  await expectAccessible(page, "a dry run");
+  await dialog.getByRole("button", { name: "Cancel" }).click();
+  expect(await read("/v1/orders")).toHaveLength(1);
+});
+
+test("the region is restored, and a conversation is moved", async () => {
+  await confirm(await begin(page, "Restore eu-west"), "eu-west");
+  // A region that is failed over would have another headline.
+  await expect(page.getByRole("status")).toContainText("All regions are up", { timeout: 120_000 });
+  await show(page, "Orders");
+  await page.getByRole("textbox", { name: "Conversation" }).fill(group);
+  await page.getByLabel("New home").selectOption("us-east");
+  await confirm(await begin(page, "Dry run"), "us-east");
+  await expect
+    .poll(() => read("/v1/mesh/latency"))
+    .toContainEqual(expect.objectContaining({ from: "us-east", home: "us-east" }));
+});
+
+test("the page forgets the secret after 15 idle minutes", async () => {
+  await expect(page.getByRole("button", { name: "Lock" })).toBeVisible();
+  await page.clock.setFixedTime(Date.now() + 15 * 60_000);
+  await expect(page.getByRole("button", { name: "Lock" })).toBeHidden();
+});

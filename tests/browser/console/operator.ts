@@ -1,0 +1,33 @@
+// What an operator does at the console.
+
+import { expect, type Locator, type Page } from "@playwright/test";
+
+export const card = (page: Page, name: string) => page.getByRole("region", { name, exact: true });
+
+export async function show(page: Page, view: string): Promise<void> {
+  await page.getByRole("link", { name: view, exact: true }).click();
+  await expect(page.getByRole("heading", { level: 1 })).toHaveText(view);
+}
+
+/** Clicks the button of an order, and returns its dialog. */
+export async function begin(page: Page, order: string): Promise<Locator> {
+  await page.getByRole("button", { name: order, exact: true }).click();
+  return page.getByRole("dialog");
+}
+
+export async function unlock(dialog: Locator, secret: string): Promise<void> {
+  await dialog.getByLabel("Secret").fill(secret);
+  await dialog.getByLabel("Secret").press("Enter");
+}
+
+export async function fillIn(dialog: Locator, name: string, reason = "game day"): Promise<Locator> {
+  await dialog.getByLabel("to confirm").fill(name);
+  await dialog.getByLabel("Reason").fill(reason);
+  return dialog.locator("[type=submit]");
+}
+
+/** The dialog closes when the order is done. */
+export async function confirm(dialog: Locator, name: string): Promise<void> {
+  await (await fillIn(dialog, name)).click();
+  await expect(dialog).toBeHidden({ timeout: 120_000 });
+}

@@ -1,0 +1,42 @@
+// Someone who chats while the operator watches.
+
+import { randomUUID } from "node:crypto";
+import { once } from "node:events";
+import WebSocket from "ws";
+import type { Mesh } from "../support/mesh.ts";
+
+export class Writer {
+  private constructor(
+    private readonly edge: string,
+    private readonly token: string,
+  ) {}
+
+  static async at(mesh: Mesh, region: string, user: string): Promise<Writer> {
+    return new Writer(mesh.region(region).edge, await mesh.run("token", "--user", user));
+  }
+
+  /** A new group, whose home is this writer's region. */
+  async group(members: string[]): Promise<string> {
+    const answer = await fetch(`${this.edge}/v1/groups`, {
+      method: "POST",
+      headers: { authorization: `Bearer ${this.token}`, "content-type": "application/json" },
+      body: JSON.stringify({ name: "night shift", members }),
+    });
+    if (!answer.ok) throw new Error(await answer.text());
+    return (await answer.json()).conversation_id;
+  }
+
+  /** Opens a session and writes into the conversation until the edge goes away. */
+  async keepWriting(conversation_id: string, intervalMs = 300): Promise<void> {
+    const headers = { authorization: `Bearer ${this.token}` };
+    const socket = new WebSocket(`${this.edge}/v1/stream`, { headers });
+    await once(socket, "message");
+    const timer = setInterval(() => {
+      const [client_msg_id, payload] = [randomUUID(), { body: "All quiet." }];
+      socket.send(
+        JSON.stringify({ type: "message.send", conversation_id, client_msg_id, payload }),
+      );
+    }, intervalMs);
+    socket.on("close", () => clearInterval(timer));
+  }
+}
