@@ -66,3 +66,23 @@ async fn changes_in_flight_with_their_message_are_decided_in_order() {
     assert_eq!((&revision.by, revision.deleted), (&user("ann"), true));
     assert_eq!((first.draft.body.text(), notes.len()), (Some(""), 0));
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_message_that_is_read_again_for_an_edit_keeps_its_count_of_reactions() {
+    let mut site = Harness::start(ONE).await;
+    let edge = site.edge(&node("r1/edge/1"));
+    let (ann, bob) = (actor("demo", "ann"), actor("demo", "bob"));
+    let id = edge.group_in(site.shard(1, 0));
+    edge.create(&ann, id, &["bob"]).await;
+    // More than an owner keeps at hand, so it forgets the first.
+    for seq in 1..=70 {
+        edge.send(&ann, id, &format!("m-{seq}"), "one").await;
+        ack(edge.ask(&ann, id, react(&format!("r-{seq}"), seq)).await);
+    }
+    ack(edge.ask(&ann, id, edit("e", 1, "two")).await);
+    ack(edge.ask(&bob, id, react("r", 1)).await);
+    let Answer::History { notes, .. } = edge.query(&bob, id, newest(200)).await.unwrap() else {
+        panic!("a page")
+    };
+    assert_eq!((notes[0].seq, notes[0].reactions[0].count), (1, 2));
+}

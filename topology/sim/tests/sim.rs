@@ -93,6 +93,8 @@ const RELAYED: RangeInclusive<u64> = 100..=107;
 const TWO_HUBS: [u64; 2] = [6, 23];
 /// A relayed change overtook the owner's answer to a watch, and a waiting `sync` skipped messages.
 const OVERTAKEN: u64 = 1_798_165_187_073;
+/// A new owner read a message for an edit, without its reactions, and then counted them from zero.
+const RECOUNTED: u64 = 27_000_360;
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -236,6 +238,7 @@ fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
     holds(&run_of(&draw::of_seed(OVERTAKEN), OVERTAKEN));
+    holds(&run_of(&draw::of_seed(RECOUNTED), RECOUNTED));
     explored_hold(RELAYED, None, two_edges);
 }
 

@@ -20,9 +20,9 @@ pub(super) async fn message(
 ) -> Result<LoadedMessage, StoreError> {
     let bucket = Partition::bucket(id, *seq);
     let reactions = async {
-        // Whoever needs no user's reactions needs nobody's.
-        let Some(user) = user else { return Ok((Vec::new(), Vec::new())) };
+        // Also for an edit: the message stays at hand, and later reactions count on from here.
         let reactions = reactions(rows, &bucket, (*seq, *seq)).await?;
+        let Some(user) = user else { return Ok((reactions, Vec::new())) };
         let own = reactions_of(rows, &bucket, user, (*seq, *seq)).await?;
         Ok((reactions, own))
     };
