@@ -53,7 +53,14 @@ function layOut(mesh: Mesh, width: number, height: number) {
     const state = mesh.regions.find((region) => region.name === name)?.state ?? "empty";
     const text = state === "up" ? name : `${name} · ${state}`;
     const outwards = y < centre.y ? -1 : 1;
-    const spots = [32, -32, 56, -56].map((by) => ({ x, y: y + by * outwards }));
+    const aside = labelWidth(text) / 2 + 20;
+    const spots = [
+      { x, y: y + 32 * outwards },
+      { x, y: y - 32 * outwards },
+      { x: x + aside, y },
+      { x: x - aside, y },
+      { x, y: y - 56 * outwards },
+    ];
     return { x, y, state, text, label: place(text, spots) };
   });
   const at = (name: string) => points.find((it) => it.name === name) ?? centre;
