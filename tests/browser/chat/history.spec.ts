@@ -2,7 +2,7 @@
 
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
-import { expect, type Page } from "@playwright/test";
+import { expect, type Page, type Route } from "@playwright/test";
 import { ROOT } from "../support/mesh.ts";
 import { test } from "./support/stage.ts";
 import type { Tab } from "./support/tab.ts";
@@ -45,26 +45,24 @@ test("5,000 messages scroll by without a jump", async ({ stage }) => {
   expect(await anchor(tab), "a new message moves nothing").toEqual(reading);
 
   const pages = await scrollToStart(tab);
-  expect(pages).toBeGreaterThanOrEqual(MESSAGES / 100 - 1);
+  // The list may have read a page ahead before the first one was held.
+  expect(pages).toBeGreaterThanOrEqual(MESSAGES / 100 - 2);
   await expect(row(1)).toBeInViewport();
   expect(await tab.feed.getByRole("article").count()).toBeLessThan(60);
   const heapAfter = await heapMb(tab.page);
-  expect(heapAfter).toBeLessThan(heapBefore + 10);
+  expect(heapAfter, "rows that have scrolled by are freed").toBeLessThan(heapBefore + 8);
   console.log(`heap: ${heapBefore} MB, and ${heapAfter} MB after ${pages} more pages`);
 });
 
 /** Holds each page back until the list is at rest, and compares the anchor before and after it. */
 async function scrollToStart(tab: Tab): Promise<number> {
-  let gate = Promise.resolve();
-  await tab.page.route(/messages\?before=/, (route) => gate.then(() => route.continue()));
+  const held: Route[] = [];
+  await tab.page.route(/messages\?before=/, (route) => held.push(route));
   for (let pages = 0; ; pages++) {
-    let release = () => {};
-    gate = new Promise((resolve) => {
-      release = resolve;
-    });
     const before = await anchor(tab, { atTop: true });
     if (before.seq === 1) return pages;
-    release();
+    await expect.poll(() => held.length, { intervals: [20] }).toBeGreaterThan(0);
+    for (const route of held.splice(0)) await route.continue();
     await tab.page.waitForFunction(() => document.querySelector("[role=feed]")?.scrollTop);
     expect(await anchor(tab, { seq: before.seq })).toEqual(before);
   }

@@ -31,6 +31,11 @@ export class Timeline {
   ver = 0;
   /** The message at the top of the view, unless the reader is at the end. */
   position?: number;
+  /**
+   * What the list on the screen is doing. After its start changes, it holds on to its end for a
+   * moment: a row below the reader that is measured then would move the view.
+   */
+  activity?: () => "measuring" | "scrolling" | "idle";
   /** A change can overtake a page that is on its way. Such a page gets it from here. */
   private recent: Change[] = [];
   private jumps = 0;
@@ -94,6 +99,8 @@ export class Timeline {
         [older ? "before" : "after"]: seq,
         limit: PAGE,
       });
+      while (older && this.activity?.() === "measuring")
+        await new Promise((retry) => setTimeout(retry, 10));
       const old = this.window.value;
       if (seq !== bound()) return;
       if (older)
@@ -141,6 +148,8 @@ export class Timeline {
     const window = this.window.value;
     if (!window || window.messages.length <= MESSAGES_MAX) return;
     const { messages } = window;
+    this.trimSoon();
+    if (this.activity && this.activity() !== "idle" && messages.length < 2 * MESSAGES_MAX) return;
     const reader = messages.findLastIndex(({ seq }) => seq <= (this.position ?? Infinity));
     if (reader < messages.length / 2) {
       const kept = messages.slice(0, Math.max(MESSAGES_MAX, reader + PAGE));
@@ -149,6 +158,5 @@ export class Timeline {
       const kept = messages.slice(Math.min(messages.length - MESSAGES_MAX, reader - PAGE));
       this.window.value = { ...window, messages: kept, hasOlder: true };
     }
-    this.trimSoon();
   }
 }

@@ -12,13 +12,13 @@ import { MessageRow } from "../message/row.tsx";
 import type { Place } from "./pane.tsx";
 import { useScroll } from "./scroll.ts";
 
-/** The height of a row until it is measured. */
-const ROW_PX = 72;
+/** A row counts as short until it is measured. A larger guess overshoots after a new page. */
+const ROW_PX = 40;
 const STEPS: Record<string, number> = { ArrowUp: -1, PageUp: -1, ArrowDown: 1, PageDown: 1 };
 
 export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
   const { timeline } = place;
-  const { viewport, list, shift, awayAt, onScroll, onResize, reveal } = useScroll(place, rows);
+  const { viewport, list, shift, below, awayAt, reveal, handlers } = useScroll(place, rows);
   const target = timeline.target.value;
   const [currentKey, setCurrentKey] = useState(() =>
     target.focus ? rows.find(({ message }) => message.seq === target.seq)?.key : undefined,
@@ -67,9 +67,8 @@ export function Feed({ place, rows }: { place: Place; rows: Row[] }) {
           shift={shift}
           bufferSize={400}
           itemSize={ROW_PX}
-          keepMounted={found < 0 ? [] : [found]}
-          onScroll={onScroll}
-          onResize={onResize}
+          keepMounted={found < 0 ? below : [found, ...below]}
+          {...handlers}
         >
           {({ key, ...row }: Row, index: number) => (
             <MessageRow

@@ -12,6 +12,7 @@ import { route } from "../../route.ts";
 import type { Place } from "./pane.tsx";
 
 const AT_END_PX = 8;
+const ROWS_BELOW = 16;
 const AWAY_PX = 80;
 const PREFETCH_PX = 1_200;
 /** Room above the target of a jump, for context. */
@@ -25,11 +26,12 @@ export function useScroll(place: Place, rows: Row[]) {
   const list = useRef<VirtualizerHandle>(null);
   // The key of the last row in view, while the reader is away from the end.
   const [awayAt, setAwayAt] = useState<string>();
-  const last = useRef({ rows, offset: 0, sticks: false, timer: 0 }).current;
+  const last = useRef({ rows, offset: 0, sticks: false, scrolls: false, timer: 0 }).current;
 
   // virtua wants `shift` in the very render that changes the start of the list.
   const shift = last.rows[0]?.key !== rows[0]?.key;
   last.rows = rows;
+  const below = timeline.loading.value && list.current && !shift ? rowsBelow(list.current) : [];
 
   const check = () => {
     last.timer = 0;
@@ -45,13 +47,16 @@ export function useScroll(place: Place, rows: Row[]) {
     last.timer ||= window.setTimeout(check, READ_AFTER_MS);
   };
   // Only moving up leaves the end: rows that grow also move it away.
-  const noteMovement = (element: HTMLElement) => {
+  const onScroll = () => {
+    const element = viewport.current;
+    if (!element) return;
     if (distanceToEnd(element) >= AT_END_PX && element.scrollTop < last.offset) last.sticks = false;
     last.offset = element.scrollTop;
-  };
-  const onScroll = () => {
-    if (viewport.current) noteMovement(viewport.current);
+    last.scrolls = true;
     checkSoon();
+  };
+  const onScrollEnd = () => {
+    last.scrolls = false;
   };
   const onResize = () => {
     const element = viewport.current;
@@ -67,6 +72,7 @@ export function useScroll(place: Place, rows: Row[]) {
     const index = rows.findIndex(({ message }) => message.seq === timeline.target.value.seq);
     last.sticks = index < 0;
     if (index >= 0) list.current?.scrollToIndex(index, { offset: -CONTEXT_PX });
+    timeline.activity = () => activityOf(viewport.current, last.scrolls);
     // The list's own height changes only after virtua has rendered what it measured.
     const observer = new ResizeObserver(onResize);
     if (viewport.current?.firstElementChild) observer.observe(viewport.current.firstElementChild);
@@ -80,7 +86,15 @@ export function useScroll(place: Place, rows: Row[]) {
     inbox.row(place.conversation.id),
   ]);
 
-  return { viewport, list, shift, awayAt, onScroll, onResize, reveal };
+  return {
+    viewport,
+    list,
+    shift,
+    below,
+    awayAt,
+    reveal,
+    handlers: { onScroll, onScrollEnd, onResize },
+  };
 }
 
 /** Tells the model what the reader sees. */
@@ -99,6 +113,18 @@ function report(
   if (list.scrollSize - bottom < PREFETCH_PX) inBackground(timeline.extend("newer"));
   const seen = rows.slice(0, lastInView(list) + 1).findLast(({ message }) => message.seq);
   if (seen && visible.value && !timeline.thread) inbox.markRead(conversation.id, seen.message.seq);
+}
+
+function activityOf(viewport: HTMLElement | null, scrolls: boolean) {
+  // virtua hides a row until it is measured.
+  if (viewport?.querySelector(":scope > * > [style*=hidden]")) return "measuring";
+  return viewport && scrolls ? "scrolling" : "idle";
+}
+
+/** These are measured while a page is on its way. See `Timeline.activity`. */
+function rowsBelow(list: VirtualizerHandle): number[] {
+  const first = lastInView(list) + 1;
+  return Array.from({ length: ROWS_BELOW }, (_, index) => first + index);
 }
 
 function lastInView(list: VirtualizerHandle): number {

@@ -1,7 +1,7 @@
 // One row of the feed: the headings above a message, its bubble, its reactions and its thread.
 
 import { memo } from "preact/compat";
-import { useId, useLayoutEffect, useMemo, useRef, useState } from "preact/hooks";
+import { useId, useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
 import { attempt } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
@@ -116,10 +116,6 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
 
 function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
   const { body, mentions, reply_to, seq, ts_ms } = message;
-  const content = useMemo(
-    () => markdown(body, (text) => withMentions(text, mentions)),
-    [body, mentions],
-  );
   const absent = message.deleted ? t.deleted : message.body_kind && t.unreadable;
   return (
     <div class="bubble" data-mentioned={mentions?.includes(me)}>
@@ -131,7 +127,7 @@ function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
         />
       )}
       <div class="body" data-large={ONLY_EMOJI.test(body)}>
-        {absent ? <em class="hint">{absent}</em> : content}
+        {absent ? <em class="hint">{absent}</em> : <Text body={body} mentions={mentions} />}
       </div>
       <span class="meta">
         {conversation.group.value?.pins.includes(seq) && <Icon name="pin" label={t.pinned} />}
@@ -145,6 +141,11 @@ function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
     </div>
   );
 }
+
+// Not `useMemo`: a kept element points to its first parent, and so to every row that has scrolled by.
+const Text = memo(({ body, mentions }: { body: string; mentions?: string[] }) =>
+  markdown(body, (text) => withMentions(text, mentions)),
+);
 
 function withMentions(text: string, mentions: string[] = []) {
   return splitMentions(text, mentions).map((part, index) =>
