@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 
 use hearth_stories::mesh::Mesh;
 
-use crate::acks::{Outcome, Senders};
+use crate::acks::Senders;
 use crate::wires::Wire;
 use crate::{cpu_s, median_of, people, pid_of};
 

@@ -12,6 +12,8 @@ pub(crate) struct Rotation {
     round: VecDeque<String>,
     suggested: VecDeque<String>,
     avoided: Vec<String>,
+    /// Suggestions followed in this round. Two edges that refuse may suggest each other.
+    followed: usize,
     failed_rounds: u32,
 }
 
@@ -26,6 +28,7 @@ impl Rotation {
             round: VecDeque::new(),
             suggested: VecDeque::new(),
             avoided: Vec::new(),
+            followed: 0,
             failed_rounds: 0,
         }
     }
@@ -49,6 +52,7 @@ impl Rotation {
 
     /// Starts a round over the program's edges.
     pub(crate) fn begin(&mut self, edges: Vec<String>) {
+        self.followed = 0;
         let avoided = std::mem::take(&mut self.avoided);
         let (last, first): (Vec<_>, Vec<_>) =
             edges.into_iter().partition(|edge| avoided.contains(edge));
@@ -57,7 +61,10 @@ impl Rotation {
 
     /// The edge to try now; none when the round is over.
     pub(crate) fn next(&mut self) -> Option<String> {
-        if let Some(url) = self.suggested.pop_front() {
+        if self.followed < SUGGESTED_MAX
+            && let Some(url) = self.suggested.pop_front()
+        {
+            self.followed += 1;
             self.round.retain(|edge| *edge != url);
             return Some(url);
         }
@@ -119,6 +126,14 @@ mod tests {
         );
         rotation.settled();
         assert_eq!(rotation.failed(1.0).as_millis(), 100);
+    }
+
+    #[test]
+    fn a_round_ends_although_edges_keep_suggesting_each_other() {
+        let mut rotation = rotation();
+        rotation.begin(edges());
+        let refuse = |_| rotation.next().map(|edge| rotation.suggest(&edge, &edges()));
+        assert_eq!((0..100).map_while(refuse).count(), 1 + SUGGESTED_MAX);
     }
 
     #[test]
