@@ -49,8 +49,7 @@ fn every_outside_library_is_explained_in_one_line() {
     let mut findings = Vec::new();
     for name in &outside {
         if !explained.iter().any(|(_, explained, _)| explained == name) {
-            findings
-                .push(Finding::new(EXPLAINED, format!("`{name}` has no line")));
+            findings.push(Finding::new(EXPLAINED, format!("`{name}` has no line")));
         }
     }
     let mut seen = BTreeSet::new();
@@ -104,7 +103,9 @@ fn every_dependency_of_a_crate_is_named_in_its_source() {
                 .filter_map(|file| read(file))
                 .collect()
         };
-        let (product, all) = (texts(&format!("{}/src/", member.dir)), texts(&member.dir));
+        let (mut product, all) = (texts(&format!("{}/src/", member.dir)), texts(&member.dir));
+        // The Rust driver of the conformance suite is a program, and stands beside the other drivers.
+        product.extend(texts(&format!("{}/conformance/drivers/", member.dir)));
         for dep in &member.deps {
             let sources = if dep.kind == Normal { &product } else { &all };
             if !sources.iter().any(|text| names(text, &dep.name.replace('-', "_"))) {
