@@ -1,4 +1,4 @@
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { defineConfig, type Plugin } from "vite";
 
 /** Emits the service worker, with the names of all files of the build. */
@@ -7,8 +7,7 @@ const serviceWorker: Plugin = {
   enforce: "post",
   generateBundle(_, bundle) {
     const built = Object.keys(bundle).filter((name) => name.startsWith("assets/"));
-    const copied = readdirSync("public/assets").map((name) => `assets/${name}`);
-    const files = [...built, ...copied].sort().map((name) => `./${name}`);
+    const files = built.sort().map((name) => `./${name}`);
     const source = readFileSync("src/sw.js", "utf8").replace("BUILT_FILES", JSON.stringify(files));
     this.emitFile({ type: "asset", fileName: "sw.js", source });
   },

@@ -38,6 +38,7 @@ export function Dialog({ title, anchor, children }: Props) {
   });
   return (
     <dialog
+      key={anchor ? "popup" : "sheet"}
       ref={ref}
       class={anchor ? "popup" : "sheet"}
       aria-label={title}
