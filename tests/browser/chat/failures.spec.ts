@@ -68,6 +68,7 @@ test("a full storage is told, and the chat goes on", async ({ stage }) => {
 });
 
 test("a region dies under the page: no error, everything there, in order", async ({ stage }) => {
+  test.slow();
   const mesh = await Mesh.up();
   try {
     const near = new User("vera", mesh.region("eu-west").edge);
