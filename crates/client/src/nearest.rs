@@ -11,6 +11,7 @@ use tokio::time::{Instant, sleep, timeout};
 use wire::client::http::ConfigResponse;
 
 use crate::http::{Answer, Transport};
+use crate::rotation::may_name;
 use crate::{Endpoints, Trust};
 
 /// An edge that does not answer within this comes last.
@@ -83,7 +84,9 @@ impl Nearest {
             let answer = self.transport.call(url, Method::GET, "/v1/config", "", None);
             let answer = timeout(ANSWER_WAIT, answer).await.ok()?;
             let Answer::Said { status, body } = answer else { return None };
-            let config = serde_json::from_slice(&body).ok().filter(|_| status.is_success())?;
+            let mut config: ConfigResponse =
+                serde_json::from_slice(&body).ok().filter(|_| status.is_success())?;
+            config.edges.retain(|edge| may_name(url, &edge.url));
             // The first one opens the connection.
             if said.replace(config).is_some() {
                 shortest = shortest.min(started.elapsed());

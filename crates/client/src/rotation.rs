@@ -3,6 +3,8 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
+use crate::endpoint::authority;
+
 /// The order in which edges are tried: those that others suggested, then the program's own, then
 /// those just left.
 #[derive(Debug)]
@@ -20,6 +22,12 @@ pub(crate) struct Rotation {
 /// Most suggestions that are kept.
 const SUGGESTED_MAX: usize = 8;
 
+/// An edge with TLS may name only edges with TLS: the token would travel in the clear.
+pub(crate) fn may_name(edge: &str, other: &str) -> bool {
+    let has_tls = |url| authority(url).is_ok_and(|it| it.tls);
+    !has_tls(edge) || has_tls(other)
+}
+
 impl Rotation {
     pub(crate) fn new(backoff_min: Duration, backoff_max: Duration) -> Self {
         Self {
@@ -36,7 +44,7 @@ impl Rotation {
     /// An edge named others to go to: they come before all else, and it comes last.
     pub(crate) fn suggest(&mut self, by: &str, alternatives: &[String]) {
         self.avoid(by);
-        for url in alternatives.iter().take(SUGGESTED_MAX) {
+        for url in alternatives.iter().filter(|url| may_name(by, url)).take(SUGGESTED_MAX) {
             if url != by && !self.suggested.contains(url) && self.suggested.len() < SUGGESTED_MAX {
                 self.suggested.push_back(url.clone());
             }
@@ -134,6 +142,13 @@ mod tests {
         rotation.begin(edges());
         let refuse = |_| rotation.next().map(|edge| rotation.suggest(&edge, &edges()));
         assert_eq!((0..100).map_while(refuse).count(), 1 + SUGGESTED_MAX);
+    }
+
+    #[test]
+    fn an_edge_with_tls_sends_nobody_to_one_without() {
+        let mut rotation = rotation();
+        rotation.suggest("https://a", &["http://b".into(), "https://c".into()]);
+        assert_eq!(round(&mut rotation), "https://c");
     }
 
     #[test]

@@ -1,5 +1,6 @@
 /** The edges of the mesh in the order of their round trips. Any edge names the others. */
 
+import { mayName } from "./core/rotation.ts";
 import { request } from "./http/transport.ts";
 import type { Settings } from "./options.ts";
 import type { ConfigResponse } from "./types.gen.ts";
@@ -79,7 +80,7 @@ export class Nearest {
       const config = await within(ANSWER_TIMEOUT_MS, outer, (signal) =>
         request<ConfigResponse>(fetch, { url: `${edge}/v1/config`, signal }),
       );
-      named = config.edges.slice(0, EDGES_MAX);
+      named = config.edges.filter(({ url }) => mayName(edge, url)).slice(0, EDGES_MAX);
       tripMs = Math.min(tripMs, now() - startedAt);
     }
     return { named, tripMs };

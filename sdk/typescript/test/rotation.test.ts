@@ -26,3 +26,9 @@ test("the pause doubles up to its bound, and starts over after a good session", 
   rotation.settled();
   expect(rotation.failed(1)).toBe(100);
 });
+
+test("an edge with TLS sends nobody to one without", () => {
+  const rotation = new Rotation({ backoffMinMs: 1, backoffMaxMs: 1 });
+  rotation.avoid("https://a", ["http://b", "https://c"]);
+  expect([...rotation.round([])]).toEqual(["https://c"]);
+});

@@ -6,6 +6,11 @@ const SUGGESTED_MAX = 8;
 
 type Backoff = Pick<Bounds, "backoffMinMs" | "backoffMaxMs">;
 
+/** An edge with TLS may name only edges with TLS: the token would travel in the clear. */
+export function mayName(edge: string, other: string): boolean {
+  return !edge.startsWith("https:") || other.startsWith("https:");
+}
+
 /** Suggested edges come first, then the program's own, then those just left. */
 export class Rotation {
   readonly #backoff: Backoff;
@@ -20,7 +25,8 @@ export class Rotation {
   /** This edge comes last in the next round. The alternatives that it named come next. */
   avoid(edge: string, alternatives: string[] = []): void {
     this.#avoided.add(edge);
-    const others = [...this.#suggested, ...alternatives].filter((url) => url !== edge);
+    const named = alternatives.filter((url) => mayName(edge, url));
+    const others = [...this.#suggested, ...named].filter((url) => url !== edge);
     this.#suggested = [...new Set(others)].slice(0, SUGGESTED_MAX);
   }
 
