@@ -82,13 +82,33 @@ impl Collector {
     pub(super) fn events(&self, after: Option<u64>, limit: usize) -> Vec<Entry> {
         let rings = self.nodes.values().map(|heard| &heard.events).chain([&self.own_events]);
         let is_new = |entry: &&Entry| Some(entry.id) > after;
-        let mut all: Vec<_> = rings.flat_map(|ring| ring.iter().rev().take_while(is_new)).collect();
+        let mut all: Vec<_> =
+            rings.flat_map(|ring| ring.iter().rev().take_while(is_new).enumerate()).collect();
         if after.is_some() {
-            all.sort_by_key(|entry| entry.id);
+            all.sort_by_key(|(_, entry)| entry.id);
         } else {
-            all.sort_by_key(|entry| (entry.event.at_ms, entry.id));
+            // The node with the most events loses its oldest first.
+            all.sort_by_key(|(newer, _)| *newer);
+            all.truncate(EVENTS_MAX);
+            all.sort_by_key(|(_, entry)| (entry.event.at_ms, entry.id));
             all.drain(..all.len().saturating_sub(limit));
         }
-        all.into_iter().take(limit).cloned().collect()
+        all.into_iter().take(limit).map(|(_, entry)| entry.clone()).collect()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_of_one_node_leaves_older_events_of_others_on_the_timeline() {
+        let mut collector = Collector::default();
+        collector.note("honest".to_owned(), Event::default());
+        let liar = collector.nodes.entry("r1/edge/1".parse().unwrap()).or_default();
+        for id in (2..).take(2 * EVENTS_MAX) {
+            liar.events.push(Entry { id, node: "liar".to_owned(), event: Event::default() });
+        }
+        assert_eq!(collector.events(None, EVENTS_MAX)[0].node, "honest");
     }
 }

@@ -40,7 +40,10 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
         .route("/console/", get(page))
         .route("/console/{*file}", get(page))
         .route("/v1/mesh", get(mesh))
-        .route("/v1/mesh/stream", get(move |console| watch(console, places, stop)))
+        .route(
+            "/v1/mesh/stream",
+            get(move |console, headers| watch(console, headers, places, stop)),
+        )
         .route("/v1/mesh/events", get(events))
         .route("/v1/mesh/history", get(history))
         .route("/v1/mesh/latency", get(latency))
@@ -65,9 +68,14 @@ async fn mesh(State(console): Shared) -> impl IntoResponse {
 
 async fn watch(
     State(console): Shared,
+    headers: HeaderMap,
     places: Arc<Semaphore>,
     stop: CancellationToken,
 ) -> Response {
+    // Another page could read nothing, but it could take every place.
+    if headers.get("sec-fetch-site").is_some_and(|site| site != "same-origin" && site != "none") {
+        return problem(StatusCode::FORBIDDEN, "only the console's own page may watch");
+    }
     let Ok(place) = places.try_acquire_owned() else {
         return problem(StatusCode::SERVICE_UNAVAILABLE, "too many people watch; ask another node");
     };

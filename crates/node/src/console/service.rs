@@ -67,6 +67,8 @@ impl Console {
     pub(super) async fn look(&self) -> MutexGuard<'_, Collector> {
         let mut collected = self.collected.lock().await;
         if collected.is_none_or(|at| at.elapsed() >= FRESH) {
+            // Also a round that its caller abandons counts.
+            *collected = Some(Instant::now());
             let nodes = self.options.deployment.nodes();
             self.collector().nodes.retain(|node, _| nodes.contains(node));
             join_all(nodes.iter().map(|node| self.collect(node))).await;

@@ -79,8 +79,20 @@ function gather(event: MeshEvent): void {
   if (arrived.push(event) > 1) return;
   setTimeout(() => {
     const all = [...events.value, ...arrived.splice(0)];
-    events.value = all.sort((a, b) => a.at_ms - b.at_ms).slice(-EVENTS_MAX);
+    events.value = trimmed(all).sort((a, b) => a.at_ms - b.at_ms || a.id - b.id);
   }, 50);
+}
+
+/** The node with the most events loses its oldest first, so none pushes out those of another. */
+function trimmed(all: MeshEvent[]): MeshEvent[] {
+  const counts = new Map<string, number>();
+  const ranked = all.reverse().map((event) => {
+    const newer = counts.get(event.node) ?? 0;
+    counts.set(event.node, newer + 1);
+    return { event, newer };
+  });
+  ranked.sort((a, b) => a.newer - b.newer);
+  return ranked.slice(0, EVENTS_MAX).map(({ event }) => event);
 }
 
 function patched(before: Mesh, patch: Patch): Mesh {
