@@ -156,6 +156,15 @@ impl Provider {
         let set = |keys| verifier.send_modify(|it| Arc::make_mut(it).set_fetched(issuer, keys));
         let (mut schedule, now) = (lock(&self.schedule), self.started.elapsed());
         match fetched {
+            // Its old keys are withdrawn, and clients are asked to come again.
+            Ok((keys, _)) if keys.is_empty() => {
+                tracing::warn!(
+                    issuer,
+                    "an identity provider has no EdDSA, ES256 or RS256 key, retrying"
+                );
+                set(None);
+                schedule.failed(rand::random())
+            }
             Ok((keys, cache_control)) => {
                 set(Some(keys));
                 schedule.succeeded(now, &cache_control)
@@ -187,12 +196,6 @@ impl Provider {
         let (keys, skipped) = Jwks::parse_published(&body)?;
         if let Some(first) = skipped.first() {
             tracing::warn!(issuer, keys = skipped.len(), %first, "skipping unusable keys of an identity provider");
-        }
-        if keys.is_empty() {
-            tracing::warn!(
-                issuer,
-                "an identity provider has no EdDSA, ES256 or RS256 key, refusing its tokens"
-            );
         }
         Ok((keys, cache_control))
     }

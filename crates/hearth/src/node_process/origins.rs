@@ -55,7 +55,8 @@ pub(super) fn allows(more: &[Origin], addresses: &Addresses, origin: &str) -> bo
 /// The origin of the pages at a URL.
 fn origin_of(url: &str) -> Option<String> {
     let uri: Uri = url.parse().ok()?;
-    let (scheme, host) = (uri.scheme_str()?, uri.host().filter(|host| !host.is_empty())?.to_ascii_lowercase());
+    let (scheme, host) =
+        (uri.scheme_str()?, uri.host().filter(|host| !host.is_empty())?.to_ascii_lowercase());
     let default = match scheme {
         "https" => 443,
         "http" => 80,

@@ -68,8 +68,21 @@ pub(super) fn add(raw: read::Issuer, tenants: &mut [Tenant], found: &mut Found) 
     }
     let names: Vec<String> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
     match names.iter().position(|name| *name == tenant.value) {
-        Some(at) => tenants[at].providers.push(provider),
+        Some(at) => {
+            check_prefix(&provider, &tenants[at], url.line, found);
+            tenants[at].providers.push(provider);
+        }
         None => unknown_name("tenant", tenant, names.iter(), found),
+    }
+}
+
+/// Equal prefixes share their users on purpose. Different ones must keep them apart.
+fn check_prefix(provider: &IdentityProvider, tenant: &Tenant, line: usize, found: &mut Found) {
+    let own = &provider.user_prefix;
+    let overlaps = |it: &&String| *it != own && (it.starts_with(own) || own.starts_with(*it));
+    if let Some(other) = tenant.providers.iter().map(|it| &it.user_prefix).find(overlaps) {
+        let problem = format!("the user prefixes {own:?} and {other:?} of one tenant overlap");
+        found.add(line, problem, "give its issuers one prefix, or prefixes that start differently");
     }
 }
 
@@ -171,6 +184,7 @@ mod tests {
             ("\"org_globex\"", "7", "\"require\" is not a table of texts"),
             ("client_id = \"hearth-web\"", "client_id = \"hearth\"", "its ID tokens could pass"),
             ("[\"https://chat.example.org\"]", "[]", "no aud is allowed"),
+            ("\"entra:\"", "\"\"", "of one tenant overlap"),
             ("clients = ", "client_claim = 'azp' #", "client_claim without clients"),
             ("tenant = \"acme\"", "tenant = \"acne\"", "did you mean \"acme\""),
         ] {

@@ -31,11 +31,7 @@ fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io:
     let world = &mesh.material.world;
     let weather =
         if wan { "with the delays of the world" } else { "without delays (--wan adds them)" };
-    out::line(format_args!(
-        "\n  World {}, {weather}. Data in {}.\n",
-        world.name,
-        dir.display()
-    ))?;
+    out::line(format_args!("\n  World {}, {weather}. Data in {}.\n", world.name, dir.display()))?;
     out::line(format_args!(
         "  {:<12} {:<28} {:<28} {:<16} cores, edges",
         "region", "edge", "admin", "zones"
