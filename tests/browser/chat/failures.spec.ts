@@ -53,6 +53,31 @@ test("two tabs share one socket, and the second takes over", async ({ stage }) =
   await expect(second.bodies).toHaveText(["one", "two", "three", "four"]);
 });
 
+test("a frozen leader is replaced, and a draft that it held up is sent once", async ({ stage }) => {
+  const user = stage.user("frost");
+  const id = await user.group("Ice", []);
+  const first = await stage.signIn(user, id);
+  const second = new Tab(await first.page.context().newPage());
+  await second.page.goto(first.page.url());
+  await expect(second.connection).toContainText("Connected");
+  const devtools = await first.page.context().newCDPSession(first.page);
+  await devtools.send("Debugger.enable");
+  await devtools.send("Debugger.pause");
+  await second.composer.fill("once");
+  await second.composer.press("Enter");
+  await second.page.reload();
+  await expect(second.composer).toHaveValue("once");
+  await second.composer.press("Enter");
+  await expect(second.message("once")).toContainText("Saved");
+
+  await devtools.send("Debugger.disable");
+  await expect.poll(() => first.sockets.every((socket) => socket.isClosed())).toBe(true);
+  await first.say("thawed");
+  await expect(first.message("thawed")).toContainText("Saved");
+  await expect(first.bodies).toHaveText(["once", "thawed"]);
+  expect(await user.history(id)).toEqual(["once", "thawed"]);
+});
+
 test("a full storage is told, and the chat goes on", async ({ stage }) => {
   const user = stage.user("uma");
   const id = await user.group("Attic", []);
@@ -94,6 +119,7 @@ test("a region dies under the page: no error, everything there, in order", async
     await vera.cached("All here");
     await vera.page.reload();
     await expect(vera.bodies).toHaveText([...lines, "All here"]);
+    await expect(vera.connection).toContainText("Connected");
   } finally {
     await mesh.stop();
   }

@@ -12,10 +12,10 @@ const MESSAGES = 5_000;
 /** So many that each stays within one user's burst. */
 const AUTHORS = 100;
 
-test.skip(
-  !existsSync(LOGS) && !process.env.HEARTH_CI,
-  "set HEARTH_IRC_LOGS to the ubuntu-irc logs",
-);
+if (!existsSync(LOGS) && !process.env.HEARTH_CI) {
+  console.log("SKIPPED: no long history is scrolled: set HEARTH_IRC_LOGS to the ubuntu-irc logs");
+  test.skip();
+}
 
 test("5,000 messages scroll by without a jump", async ({ stage }) => {
   test.slow();

@@ -92,6 +92,8 @@ test("a provider signs a user in, and their token is renewed without a reconnect
     await ola.press("Settings", "Sign out", "Sign out");
     await expect(ola.button("Sign in with Example")).toBeVisible();
     await expect.poll(kept).not.toContain("ola");
+    await ola.press("Sign in with Example");
+    await expect(page.locator("[name=password]"), "the next person must sign in").toBeVisible();
   } finally {
     await mesh.stop();
     provider.stop();

@@ -20,7 +20,7 @@ export class Leader {
   constructor(
     scope: string,
     token: TokenSource,
-    private readonly post: (message: TabMessage) => void,
+    private post: (message: TabMessage) => void,
   ) {
     const store = new IndexedDbStore(`${scope}outbox`);
     this.client = new Client({
@@ -30,7 +30,7 @@ export class Leader {
       token,
       store,
     });
-    this.client.on("*", (event) => post({ kind: "event", event }));
+    this.client.on("*", (event) => this.post({ kind: "event", event }));
     this.client.on("presence", (event) => this.presence.set(event.payload.user_id, event));
     this.client.on("connected", () => this.presence.clear());
     this.client.on("message", ({ conversation, payload }) =>
@@ -39,9 +39,9 @@ export class Leader {
   }
 
   serve(message: TabMessage): void {
-    const { client, post } = this;
+    const { client } = this;
     if (message.kind === "opened") {
-      for (const event of this.snapshot()) post({ kind: "event", event });
+      for (const event of this.snapshot()) this.post({ kind: "event", event });
     } else if (message.kind === "call") {
       Reflect.apply(client[message.method], client, message.args);
     } else if (message.kind === "enqueue") {
@@ -51,11 +51,17 @@ export class Leader {
       Promise.any([queued, acked])
         .catch(() => queued)
         .then(
-          () => post({ kind: "queued", id }),
+          () => this.post({ kind: "queued", id }),
           ({ code, message }: HearthError) =>
-            post({ kind: "queued", id, error: { code, message } }),
+            this.post({ kind: "queued", id, error: { code, message } }),
         );
     }
+  }
+
+  /** Another tab leads now. This client's last events would contradict it. */
+  resign(): void {
+    this.post = () => {};
+    void this.client.close();
   }
 
   private *snapshot(): Iterable<ClientEvent> {

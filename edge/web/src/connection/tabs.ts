@@ -20,10 +20,14 @@ export interface Listener {
 }
 
 const UNCONFIRMED_MAX = 64;
+/** A leader that answers nothing for so long is frozen, and loses the lock. */
+const ANSWER_TIMEOUT_MS = 10_000;
 
 export class Tabs {
   private readonly channel: BroadcastChannel;
   private leader?: Leader;
+  private candidacy?: AbortController;
+  private watchdog?: number;
   /** Operations that no leader has stored yet. The next leader gets them under the same id. */
   private readonly unconfirmed = new Map<
     string,
@@ -31,19 +35,15 @@ export class Tabs {
   >();
 
   constructor(
-    scope: string,
-    token: TokenSource,
+    private readonly scope: string,
+    private readonly token: TokenSource,
     private readonly listener: Listener,
   ) {
     this.channel = new BroadcastChannel(scope);
     this.channel.onmessage = ({ data }) => this.receive(data);
     this.post({ kind: "opened" });
-    navigator.locks.request(`${scope}leader`, () => {
-      this.leader = new Leader(scope, token, (message) => this.post(message));
-      this.post({ kind: "elected" });
-      // Held until the tab closes.
-      return new Promise(() => {});
-    });
+    this.expectAnswer();
+    this.stand();
   }
 
   call<M extends Method>(method: M, ...args: Parameters<Client[M]>): void {
@@ -51,14 +51,14 @@ export class Tabs {
   }
 
   /** Resolves when the operation rests in the outbox. */
-  async enqueue(operation: Operation): Promise<void> {
+  async enqueue(operation: Operation, id = newMessageId()): Promise<void> {
     if (this.unconfirmed.size >= UNCONFIRMED_MAX) {
       throw new HearthError({ code: "outbox_full", message: "the leading tab does not answer" });
     }
-    const id = newMessageId();
-    const queued = Promise.withResolvers<void>();
+    const queued = this.unconfirmed.get(id) ?? Promise.withResolvers<void>();
     this.unconfirmed.set(id, { operation, ...queued });
     this.post({ kind: "enqueue", id, operation });
+    this.expectAnswer();
     return queued.promise;
   }
 
@@ -69,7 +69,39 @@ export class Tabs {
     queueMicrotask(() => this.receive(message));
   }
 
+  /** Leads once it has the lock, until the tab closes or another one steals it. */
+  private stand({ steal = false } = {}): void {
+    this.candidacy?.abort();
+    this.candidacy = new AbortController();
+    const { signal } = this.candidacy;
+    const lead = () => {
+      this.leader = new Leader(this.scope, this.token, (message) => this.post(message));
+      this.post({ kind: "elected" });
+      return new Promise(() => {});
+    };
+    navigator.locks
+      .request(`${this.scope}leader`, steal ? { steal } : { signal }, lead)
+      .catch((error) => {
+        if (signal.aborted) return;
+        if (!this.leader) throw error;
+        this.leader.resign();
+        this.leader = undefined;
+        this.stand();
+      });
+  }
+
+  private expectAnswer(): void {
+    this.watchdog ??= window.setTimeout(() => {
+      this.watchdog = undefined;
+      if (!this.leader) this.stand({ steal: true });
+    }, ANSWER_TIMEOUT_MS);
+  }
+
   private receive(message: TabMessage): void {
+    if (["elected", "event", "queued"].includes(message.kind)) {
+      clearTimeout(this.watchdog);
+      this.watchdog = undefined;
+    }
     switch (message.kind) {
       case "opened":
       case "call":

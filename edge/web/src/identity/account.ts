@@ -2,7 +2,7 @@
 
 import { signal } from "@preact/signals";
 import { recall, remember } from "../storage/local.ts";
-import type { Issuer } from "./config.ts";
+import { edgeUrls, type Issuer } from "./config.ts";
 
 export interface Account {
   user: string;
@@ -56,19 +56,29 @@ export async function erase(account: Account): Promise<void> {
   const scope = scopeOf(account);
   remember("account", undefined);
   remember("account", undefined, "sessionStorage");
-  if (account.issuer) await (await import("./oidc.ts")).revoke(account.issuer, scope);
+  await wipe(scope);
+  if (!account.issuer) return;
+  await (await import("./oidc.ts")).revoke(account.issuer, scope);
+  // Open tabs have written on while the provider was asked.
+  await wipe(scope);
+}
+
+async function wipe(scope: string): Promise<void> {
   for (const { name } of await indexedDB.databases()) {
     if (name?.includes(scope)) indexedDB.deleteDatabase(name);
   }
   for (const key of Object.keys(localStorage)) if (key.startsWith(scope)) remember(key, undefined);
 }
 
+/** From any edge, because the page's own may be dead. */
 async function devToken(user: string): Promise<string> {
-  const response = await fetch("/v1/dev/token", {
-    method: "POST",
-    headers: { "Content-Type": "application/json" },
-    body: JSON.stringify({ user }),
-  });
+  const headers = { "Content-Type": "application/json" };
+  const request = { method: "POST", headers, body: JSON.stringify({ user }) };
+  const ask = ([edge, ...others]: string[]): Promise<Response> =>
+    fetch(`${edge}/v1/dev/token`, request).catch((error) =>
+      others.length > 0 ? ask(others) : Promise.reject(error),
+    );
+  const response = await ask(edgeUrls());
   const answer = await response.json();
   if (!response.ok) throw new Error(answer.detail);
   return answer.token;

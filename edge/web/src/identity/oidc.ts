@@ -13,19 +13,26 @@ interface Attempt {
   issuer: Issuer;
   verifier: string;
   state: string;
+  nonce?: string;
   path: string;
 }
 
 const REDIRECT_URI = `${location.origin}/`;
+/** The user waits to be signed out. */
+const REVOCATION_TIMEOUT_MS = 2_000;
 const PUBLIC_CLIENT = oauth.None();
 
 export async function redirectTo(issuer: Issuer): Promise<void> {
   const { server, options } = await discover(issuer);
   const verifier = oauth.generateRandomCodeVerifier();
   const state = oauth.generateRandomState();
-  const attempt: Attempt = { issuer, verifier, state, path: location.hash || paths.home };
+  // It also marks the ID token as one, so that no edge takes it.
+  const nonce = issuer.scopes.includes("openid") ? oauth.generateRandomNonce() : undefined;
+  const attempt: Attempt = { issuer, verifier, state, nonce, path: location.hash || paths.home };
   remember("attempt", attempt, "sessionStorage");
   const url = new URL(server.authorization_endpoint ?? "");
+  if (!["https:", new URL(issuer.issuer).protocol].includes(url.protocol))
+    throw new Error("the provider's sign-in page is no https URL");
   const query = {
     client_id: issuer.client_id,
     redirect_uri: REDIRECT_URI,
@@ -34,9 +41,12 @@ export async function redirectTo(issuer: Issuer): Promise<void> {
     code_challenge: await oauth.calculatePKCECodeChallenge(verifier),
     code_challenge_method: "S256",
     state,
+    nonce,
+    // The provider's own session would let the next person in as the last one.
+    prompt: recall("signed-out") ? "login" : undefined,
     ...options.additionalParameters,
   };
-  for (const [name, value] of Object.entries(query)) url.searchParams.set(name, value);
+  for (const [name, value] of Object.entries(query)) if (value) url.searchParams.set(name, value);
   location.assign(url);
 }
 
@@ -45,7 +55,7 @@ export async function complete(answer: URLSearchParams): Promise<Account | undef
   const attempt = recall<Attempt>("attempt", "sessionStorage");
   remember("attempt", undefined, "sessionStorage");
   if (!attempt) return undefined;
-  const { issuer, verifier, state, path } = attempt;
+  const { issuer, verifier, state, nonce, path } = attempt;
   go(path, { replace: true });
   const { server, client, options } = await discover(issuer);
   const code = oauth.validateAuthResponse(server, client, answer, state);
@@ -58,7 +68,10 @@ export async function complete(answer: URLSearchParams): Promise<Account | undef
     verifier,
     options,
   );
-  const tokens = await oauth.processAuthorizationCodeResponse(server, client, response);
+  const tokens = await oauth.processAuthorizationCodeResponse(server, client, response, {
+    expectedNonce: nonce,
+  });
+  remember("signed-out", undefined);
   const claims = oauth.getValidatedIdTokenClaims(tokens);
   const name = (claims?.name ?? claims?.preferred_username)?.toString();
   const account = { user: await userOf(tokens.access_token), name, issuer };
@@ -95,23 +108,26 @@ export async function refresh(issuer: Issuer, scope: string): Promise<string> {
 }
 
 export async function revoke(issuer: Issuer, scope: string): Promise<void> {
-  const secret = await readSecret(scope);
+  remember("signed-out", true);
+  // Under the lock, or a refresh would save its next token afterwards.
+  const secret = await navigator.locks.request(`${scope}refresh`, () =>
+    readSecret(scope).finally(() => deleteSecret(scope)),
+  );
   if (!secret) return;
-  await deleteSecret(scope);
   try {
-    const { server, client, options } = await discover(issuer);
+    const { server, client, options } = await discover(issuer, REVOCATION_TIMEOUT_MS);
     await oauth.revocationRequest(server, client, PUBLIC_CLIENT, secret, options);
   } catch {
     // The provider is out of reach or revokes nothing. Our only copy is gone all the same.
   }
 }
 
-async function discover({ issuer, client_id, resource }: Issuer) {
+async function discover({ issuer, client_id, resource }: Issuer, timeoutMs = 15_000) {
   const url = new URL(issuer);
   const additionalParameters: Record<string, string> = resource ? { resource } : {};
   const options = {
     [oauth.allowInsecureRequests]: ["127.0.0.1", "[::1]", "localhost"].includes(url.hostname),
-    signal: () => AbortSignal.timeout(15_000),
+    signal: () => AbortSignal.timeout(timeoutMs),
     additionalParameters,
   };
   const response = await oauth.discoveryRequest(url, options);

@@ -1,6 +1,6 @@
 // What the user is writing in one conversation or thread. It leaves only when the outbox has it.
 
-import type { MessagePayload as Message, Operation } from "@hearth/client";
+import { type MessagePayload as Message, newMessageId, type Operation } from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
 import { scoped, tabs } from "../connection/session.ts";
 import { recall, remember } from "../storage/local.ts";
@@ -11,6 +11,8 @@ import { coalesce } from "./schedule.ts";
 interface Content {
   text: string;
   replyTo?: number;
+  /** Its id, once submitted. If a reload brings it back, it is the same message again. */
+  sentAs?: string;
   /** The message that is being edited, and the draft that waits behind the edit. */
   editing?: { seq: number; meta?: unknown; before: Content };
 }
@@ -36,12 +38,12 @@ export class Draft {
   }
 
   type(text: string): void {
-    this.set({ ...this.content.value, text });
+    this.set({ ...this.content.value, text, sentAs: undefined });
     if (!this.content.value.editing) tabs.call("typing", this.conversation, text !== "");
   }
 
   reply(replyTo: number | undefined): void {
-    this.set({ ...this.behindEdit(), replyTo });
+    this.set({ ...this.behindEdit(), replyTo, sentAs: undefined });
   }
 
   edit({ seq, body, meta }: Pick<Message, "seq" | "body" | "meta">): void {
@@ -59,9 +61,11 @@ export class Draft {
     const sent = this.content.value;
     const taken = without(this.submitted, sent.text);
     if (!taken.trim()) return;
+    const id = sent.sentAs ?? newMessageId();
+    if (!this.submitted) this.set({ ...sent, sentAs: id });
     this.submitted = sent.text;
     try {
-      await enqueue(this.operation(taken.trimEnd(), users));
+      await enqueue(this.operation(taken.trimEnd(), users), id);
       this.set(remainder(this.content.value, sent, taken));
       this.save();
     } finally {
@@ -78,6 +82,12 @@ export class Draft {
         content.text || content.editing ? content : undefined,
       );
     this.unsaved = false;
+  }
+
+  /** Follows another tab, unless the user is writing in this one. */
+  adopt({ key }: StorageEvent): void {
+    if (key === keyOf(this.conversation, this.thread) && !this.unsaved && !this.submitted)
+      this.content.value = recall<Content>(key) ?? { text: "" };
   }
 
   private operation(body: string, users: string[]): Operation {

@@ -14,8 +14,8 @@ export const waiting = computed(
 
 let askedToPersist = false;
 
-export async function enqueue(operation: Operation): Promise<void> {
-  await tabs.enqueue(operation);
+export async function enqueue(operation: Operation, id?: string): Promise<void> {
+  await tabs.enqueue(operation, id);
   if (!askedToPersist) navigator.storage?.persist();
   askedToPersist = true;
 }

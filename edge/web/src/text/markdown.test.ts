@@ -37,3 +37,10 @@ test("a mention is a whole id, and the longest one wins", () => {
   const users = ["ann", "ann-lee", "bo", "c++"];
   expect(mentionsIn("@ann-lee, @bob, mail@ann and @c++ @c++", users)).toEqual(["ann-lee", "c++"]);
 });
+
+test("bodies that would keep the lexer busy stay text", () => {
+  const falling = Array.from({ length: 16 }, (_, line) => `${">".repeat(16 - line)} a`).join("\n");
+  const table = `${"a|".repeat(299)}\n${"-|".repeat(299)}\n${"a\n".repeat(400)}`;
+  for (const body of [falling, table, `- a\r${"a\r".repeat(8_000)}`])
+    expect(elements(markdown(body)).map(({ type }) => type)).toEqual(["p"]);
+}, 120_000);

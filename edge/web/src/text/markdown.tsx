@@ -13,13 +13,38 @@ const DELIMITERS_MAX = 600;
 /** A run of blanks, or a word, costs the square of its length. */
 const RUN_MAX = 1_000;
 const CELLS_MAX = 1_000;
+/** The lines of one list item cost the square of their number. */
+const LINES_MAX = 500;
+/** Characters that the lexer may read, with each call counted as `CALL_COST` more. */
+const WORK_MAX = 200_000;
+const CALL_COST = 100;
+
+/** Throws when its budget is spent. Quotes of falling depth take exponential time. */
+class BoundedLexer extends Lexer {
+  private work = 0;
+
+  override blockTokens<T extends Token[]>(source: string, tokens?: T, clipped?: boolean): T {
+    this.spend(source);
+    return super.blockTokens(source, tokens, clipped) as T;
+  }
+
+  override inlineTokens(source: string, tokens?: Token[]): Token[] {
+    this.spend(source);
+    return super.inlineTokens(source, tokens);
+  }
+
+  private spend(source: string): void {
+    this.work += source.length + CALL_COST;
+    if (this.work > WORK_MAX) throw new RangeError("the text is too costly to parse");
+  }
+}
 
 /** Text that would cost too much to parse is shown as it was typed. */
 export function markdown(body: string, prose: Prose = String): ComponentChildren {
   const plain = <p dir="auto">{body}</p>;
   if (isCostly(body)) return plain;
   try {
-    return elements(Lexer.lex(body, { gfm: true, breaks: true }), prose);
+    return elements(new BoundedLexer({ gfm: true, breaks: true }).lex(body), prose);
   } catch {
     return plain;
   }
@@ -38,6 +63,7 @@ function isCostly(body: string): boolean {
   const runs = body.match(/\s+|\S+/g) ?? [];
   return (
     delimiters.length > DELIMITERS_MAX ||
+    body.split(/\r\n?|\n/).length > LINES_MAX ||
     runs.some(({ length }) => length > RUN_MAX) ||
     TOO_DEEP.test(body)
   );

@@ -36,10 +36,13 @@ export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
     const save = () => place.draft.save();
     // On a change of route, before the inbox renders the draft's preview.
     const unsubscribe = route.subscribe(save);
+    const adopt = (event: StorageEvent) => place.draft.adopt(event);
     addEventListener("pagehide", save);
+    addEventListener("storage", adopt);
     return () => {
       unsubscribe();
       removeEventListener("pagehide", save);
+      removeEventListener("storage", adopt);
     };
   }, [place]);
   return (
