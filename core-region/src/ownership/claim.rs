@@ -10,7 +10,7 @@ use conversation::shard::{
 };
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use store::{CoreKey, Mark, Store, StoreError};
-use wire::{NodeId, ShardId, Slot};
+use wire::{NodeId, ShardId};
 
 use crate::clock;
 use crate::owner::projector::project_frames;
@@ -43,8 +43,7 @@ pub(crate) struct Claim {
     shard: ShardId,
     me: NodeId,
     takeover: Takeover,
-    /// Where the log was read last.
-    read_from: Option<Slot>,
+    has_read_marks: bool,
     began: Instant,
     last: Instant,
 }
@@ -66,7 +65,7 @@ impl Claim {
             None => Takeover::new(claimant),
         };
         let now = Instant::now();
-        Ok(Self { store, shard, me, takeover, read_from: None, began: now, last: now })
+        Ok(Self { store, shard, me, takeover, has_read_marks: false, began: now, last: now })
     }
 
     /// Does everything before the claim itself: waits until a dead owner can acknowledge no more.
@@ -110,8 +109,8 @@ impl Claim {
         if let Op::WaitUntil { .. } = todo {
             tracing::info!("the owner acknowledges by a timed lease, waiting until it has run out");
         }
-        if let Op::ReadTail { from, .. } = todo
-            && self.read_from.replace(from) == Some(from)
+        if let Op::ReadMarks { .. } = todo
+            && std::mem::replace(&mut self.has_read_marks, true)
         {
             // Rows are still being replicated here.
             tokio::time::sleep(RETRY_BACKOFF).await;

@@ -214,11 +214,27 @@ impl Follow {
             following.status = FollowerStatus { serves: true, ..following.status };
             return Ok((following, false));
         }
+        // That owner has moved the mark, and trimmed the log behind our cursor.
+        if following.status.serves {
+            return Ok((self.begin(shard).await?, true));
+        }
         if let Some((source, rebuild)) = following.rebuild.take()
             && following.lease.acting.is_some_and(|acting| acting.region == source)
         {
             return self.rebuild(source, rebuild, following).await;
         }
+        let fresh = told.map(|told| (told, asked_ms));
+        self.take_page(shard, following, committed, fresh).await
+    }
+
+    /// `fresh`: the committed mark that the serving region has just told, and when it was asked.
+    async fn take_page(
+        &self,
+        shard: ShardId,
+        mut following: Following,
+        committed: Position,
+        fresh: Option<(Position, u64)>,
+    ) -> Result<(Following, bool), Stuck> {
         let rows = self.store.read_log(shard, following.consumer.next_slot(), ROWS_AT_ONCE).await?;
         let mut reading = following.consumer;
         let taken =
@@ -233,7 +249,9 @@ impl Follow {
                 .write_mark(shard, &Mark::Follower(self.node.region), reading.cursor())
                 .await?;
         }
-        if told.is_some_and(|told| reading.next_slot() >= following.lease.starts.bound(told)) {
+        if let Some((told, asked_ms)) = fresh
+            && reading.next_slot() >= following.lease.starts.bound(told)
+        {
             // The mark may lag behind the acknowledgements of the last second.
             let as_of_ms = asked_ms.saturating_sub(1_000);
             self.store.write_fresh_as_of(shard, self.node.region, as_of_ms).await?;

@@ -95,6 +95,8 @@ const TWO_HUBS: [u64; 2] = [6, 23];
 const OVERTAKEN: u64 = 1_798_165_187_073;
 /// A new owner read a message for an edit, without its reactions, and then counted them from zero.
 const RECOUNTED: u64 = 27_000_360;
+/// A claimant waited for ever for rows that its follower had rebuilt from projections.
+const REBUILT_TAIL: u64 = 28_000_552;
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -237,8 +239,9 @@ fn the_same_drawn_seeds_as_ever_hold() {
 fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
-    holds(&run_of(&draw::of_seed(OVERTAKEN), OVERTAKEN));
-    holds(&run_of(&draw::of_seed(RECOUNTED), RECOUNTED));
+    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL] {
+        holds(&run_of(&draw::of_seed(seed), seed));
+    }
     explored_hold(RELAYED, None, two_edges);
 }
 

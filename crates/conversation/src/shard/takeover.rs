@@ -288,7 +288,7 @@ impl Takeover {
                 if tail.extend(page, &claimed.lease.starts) {
                     Step::Tail(claimed, tail, known)
                 } else if tail.end() < known.end_min {
-                    claimed.wait_or_refuse(tail, known)?
+                    claimed.wait_or_refuse(&tail, known)?
                 } else if tail.rows().is_empty() {
                     Step::Seal(claimed, tail, known)
                 } else {
@@ -435,11 +435,12 @@ impl Claimed {
     }
 
     /// The tail ends before the slot that it must reach.
-    fn wait_or_refuse(self, tail: Tail, known: Known) -> Result<Step, TakeoverError> {
+    fn wait_or_refuse(self, tail: &Tail, known: Known) -> Result<Step, TakeoverError> {
         if self.left.is_none() {
             return Err(TakeoverError::LogTruncated { end: tail.end(), committed: known.end_min });
         }
-        Ok(Step::Tail(self, tail, known))
+        // The rows arrive, or the follower rebuilds them and moves its mark past them.
+        Ok(Step::Marks(self))
     }
 }
 

@@ -188,12 +188,14 @@ fn after_a_release_the_other_region_waits_for_what_is_on_its_way() {
     takeover.on(OpResult::Fenced).unwrap();
     takeover.on(OpResult::Marks { checkpoint: Some(at(2, 2)), committed: None }).unwrap();
     takeover.on(OpResult::Tail(vec![row(2, 2)])).unwrap();
-    assert_eq!(
-        takeover.next(),
-        Some(Op::ReadTail { from: Slot(3), limit: TAIL_PAGE_ROWS }),
-        "slot 3 is missing"
-    );
-    takeover.on(OpResult::Tail(vec![])).unwrap();
+    assert_eq!(takeover.next(), Some(Op::ReadMarks { across: true }), "slot 3 is missing");
+    let mut rebuilt = takeover.clone();
+    rebuilt.on(OpResult::Marks { checkpoint: Some(at(2, 4)), committed: None }).unwrap();
+    rebuilt.on(OpResult::Tail(vec![])).unwrap();
+    let seal = Op::Seal { epoch: Epoch(3), nonce: MINE, start: Slot(4) };
+    assert_eq!(rebuilt.next(), Some(seal), "the follower has passed it without its row");
+    takeover.on(OpResult::Marks { checkpoint: Some(at(2, 3)), committed: None }).unwrap();
+    assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(3), limit: TAIL_PAGE_ROWS }));
     takeover.on(OpResult::Tail(vec![row(2, 3)])).unwrap();
     takeover.on(OpResult::Rewritten).unwrap();
     takeover.on(OpResult::Cas(Cas::Applied)).unwrap();
