@@ -1,6 +1,7 @@
 // Routes live in the fragment, so ids and invite codes never reach a server's log.
 
 import { signal } from "@preact/signals";
+import { edgeUrls } from "./identity/config.ts";
 
 export type Route =
   | { view: "home" }
@@ -48,3 +49,11 @@ function decode(text: string): string {
     return text;
   }
 }
+
+// Each edge's page has an account of its own, so an invite of another edge opens in this page.
+addEventListener("click", (event) => {
+  const link = (event.target as Element).closest<HTMLAnchorElement>(".body a");
+  if (!link || !edgeUrls().includes(link.origin) || !link.hash.startsWith(paths.invite(""))) return;
+  event.preventDefault();
+  go(link.hash);
+});

@@ -21,7 +21,7 @@ test("a group is made, joined by link, governed and left", async ({ stage }) => 
   await hana.press("Sign in");
   await expect(hana.page.getByText("You are invited")).toBeVisible();
   await hana.inspect("invitation");
-  await hana.press("Join the conversation");
+  await hana.page.getByRole("button", { name: /^Join as .hana/ }).click();
   await expect(gil.header).toContainText("3 members");
   await gil.inspect("details");
 
@@ -92,4 +92,15 @@ test("the inbox counts, pins, mutes and archives alike on two devices", async ({
   await expect(names).toHaveText(["Market"]);
   await phone.press("Archive");
   await expect(names).toHaveText(["Garden"]);
+});
+
+test("an invite of another edge opens in this page, for this user", async ({ stage }) => {
+  const [host, guest] = [stage.user("hosting"), stage.user("visiting", "ap-south")];
+  const [id, direct] = [await host.group("Porch", []), await host.direct(guest)];
+  const { code } = await host.http.post("/v1/groups/{id}/invites", { path: { id }, body: {} });
+  await host.post(direct, `${host.edge}/#/invite/${code}`);
+  const tab = await stage.signIn(guest, direct);
+  await tab.bodies.getByRole("link").click();
+  await tab.page.getByRole("button", { name: /^Join as .visiting/ }).click();
+  await expect(tab.header).toContainText("Porch");
 });

@@ -23,7 +23,7 @@ export const ar = {
   secondWindow: (name) => `شاهد الطرفين: ادخل باسم ${name} من منطقة أخرى.`,
   invited: "لديك دعوة",
   invitedLead: "حجز لك أحدهم مقعدًا. انضم لتقرأ وتشارك.",
-  join: "انضم إلى المحادثة",
+  joinAs: (name) => `انضم باسم ${name}`,
 
   // The connection
   connectedTo: (region) => `متصل عبر ${region}`,

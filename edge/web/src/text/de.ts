@@ -24,7 +24,7 @@ export const de = {
   secondWindow: (name) => `Sieh beide Seiten: Melde dich in einer anderen Region als ${name} an.`,
   invited: "Du bist eingeladen",
   invitedLead: "Jemand hat dir einen Platz freigehalten. Tritt bei und lies mit.",
-  join: "Beitreten",
+  joinAs: (name) => `Als ${name} beitreten`,
 
   // The connection
   connectedTo: (region) => `Verbunden mit ${region}`,

@@ -22,7 +22,7 @@ export const en = {
   secondWindow: (name: string) => `See both sides: sign in as ${name} in another region.`,
   invited: "You are invited",
   invitedLead: "Someone has saved you a seat. Join to read and take part.",
-  join: "Join the conversation",
+  joinAs: (name: string) => `Join as ${name}`,
 
   // The connection
   connectedTo: (region: string) => `Connected to ${region}`,

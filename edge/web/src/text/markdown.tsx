@@ -54,7 +54,7 @@ export function markdown(body: string, prose: Prose = String): ComponentChildren
 export function excerpt(body: string): string {
   return body
     .slice(0, 160)
-    .replace(/\*\*|~~|`+|^[>#]+ /gm, "")
+    .replace(/\*\*|~~|^```\w*$|`+|^[>#]+ /gm, "")
     .replace(/\s+/g, " ");
 }
 

@@ -77,7 +77,7 @@ export function Invitation({ code }: { code: string }) {
       <Fireplace />
       <h2>{t.invited}</h2>
       <p class="lead">{t.invitedLead}</p>
-      <Form action={t.join} onSubmit={join} />
+      <Form action={t.joinAs(isolate(nameOf(me)))} onSubmit={join} />
       <a href={paths.home}>{t.back}</a>
     </div>
   );

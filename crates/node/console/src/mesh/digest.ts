@@ -18,6 +18,8 @@ export function lines(events: MeshEvent[]): Line[] {
   const open = new Map<string, Line>();
   const result: Line[] = [];
   for (const event of events) {
+    // What follows an order is not part of what came before it.
+    if (event.kind === "order.started") open.clear();
     const key = event.order ? `${event.id}` : `${event.kind} ${event.region}`;
     const line = open.get(key);
     if (line && belongs(event, line)) line.all.push(event);

@@ -40,6 +40,23 @@ export function pairs({ links, regions }: Mesh): Link[] {
   });
 }
 
+/** Single-region shards stay in their region by design. An operator must not take that for a fault. */
+function shardFindings({ shards, regions }: Mesh): string[] {
+  const unserved = shards.filter((shard) => !isServed(shard));
+  if (unserved.some((shard) => shard.class === "multi-region"))
+    return [`${plural(unserved.length, "shard")} not served`];
+  if (unserved.length > 0)
+    return [
+      `${plural(unserved.length, "single-region shard")} waiting`,
+      "every multi-region shard is served",
+    ];
+  const drained = regions.filter(({ state }) => state === "drained");
+  const held = shards.filter(({ owner }) =>
+    drained.some(({ name }) => owner?.startsWith(`${name}/`)),
+  );
+  return held.length > 0 ? [`${plural(held.length, "shard")} still served there`] : [];
+}
+
 /** The worst finding is the headline. */
 export function verdict(mesh: Mesh): { tone: Tone; headline: string; detail: string } {
   const unwell = mesh.regions.filter(({ state }) => state !== "up" && state !== "empty");
@@ -51,7 +68,7 @@ export function verdict(mesh: Mesh): { tone: Tone; headline: string; detail: str
   );
   const [headline, ...rest] = [
     ...[...new Set([...gone, ...unwell])].map(({ name, state }) => `${name} is ${state}`),
-    ...(unserved ? [`${plural(unserved, "shard")} not served`] : []),
+    ...shardFindings(mesh),
     ...mesh.regions.filter((it) => it.failed_over).map(({ name }) => `${name} is failed over`),
     ...(forked ? [`${plural(forked, "shard")} to salvage`] : []),
     ...broken.map((link) => `${link.from} to ${link.to} is ${linkState(link)}`),

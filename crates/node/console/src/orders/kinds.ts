@@ -4,7 +4,10 @@ import type { Draft, OrderKind } from "../mesh/types.ts";
 
 export const KINDS: Record<OrderKind, { verb: string; effect: string; isHarsh?: true }> = {
   drain: { verb: "Drain", effect: "Hands shards and sessions to others, and takes nothing new." },
-  undrain: { verb: "Undrain", effect: "Takes shards and sessions again." },
+  undrain: {
+    verb: "Undrain",
+    effect: "Takes shards and sessions again. In hearth up this restarts the region's nodes.",
+  },
   failover: {
     verb: "Fail over",
     effect: "Other regions serve its single-region shards until it is failed back.",

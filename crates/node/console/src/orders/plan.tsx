@@ -41,7 +41,7 @@ function findings({ kind }: Draft, { moves, sessions, failover }: Plan): string[
   const lines = [...new Set(moves.map(({ to }) => to))].sort().map((owner) => {
     const shards = plural(moves.filter(({ to }) => to === owner).length, "shard");
     if (owner) return `${shards} would go to ${owner}.`;
-    return `${shards} would ${kind === "drain" ? "stay" : "not be served"}: no other core may take over.`;
+    return `${shards} would ${kind === "drain" ? "stay" : "not be served"}: no other core may take over. Single-region shards leave their region only by a failover.`;
   });
   if (lines.length === 0) lines.push("No shard would change hands.");
   if (sessions > 0) lines.push(`${plural(sessions, "session")} would have to reconnect.`);

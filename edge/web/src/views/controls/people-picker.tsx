@@ -31,7 +31,8 @@ export function PeoplePicker({ except = [], onPick, ...rest }: Props) {
   const known = [...new Set([...contacts, ...listed])]
     .filter((user) => allowed(user) && matches(user, query))
     .sort((a, b) => Number(b === query) - Number(a === query));
-  const users = [...new Set([...known.slice(0, SHOWN_MAX), query])].filter(allowed);
+  const isKnown = known.some((user) => user.toLowerCase() === query.toLowerCase());
+  const users = [...known.slice(0, SHOWN_MAX), ...(isKnown ? [] : [query])].filter(allowed);
   const { list, aria, onKey } = useSuggestions(users, (user) => {
     setText("");
     onPick(user);

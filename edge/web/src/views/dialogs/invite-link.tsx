@@ -1,7 +1,7 @@
 // Makes an invite link and shows it once: the group keeps only its hash.
 
 import { useState } from "preact/hooks";
-import { http } from "../../connection/session.ts";
+import { http, state } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { attempt } from "../../model/notices.ts";
 import { paths } from "../../route.ts";
@@ -46,7 +46,8 @@ export function InviteLink({ conversation: { id, moderates } }: { conversation: 
 
 function Link({ code }: { code: string }) {
   const [copied, setCopied] = useState(false);
-  const url = `${location.origin}/${paths.invite(code)}`;
+  // The page's own edge may be dead.
+  const url = `${state.value.edge ?? location.origin}/${paths.invite(code)}`;
   const revoke = () => attempt(http.delete("/v1/invites/{code}", { path: { code } }).then(close));
   return (
     <>
