@@ -14,7 +14,7 @@ const DELIMITERS_MAX = 600;
 const RUN_MAX = 1_000;
 const CELLS_MAX = 1_000;
 /** The lines of one list item cost the square of their number. */
-const LINES_MAX = 500;
+const LINES_MAX = 1_000;
 /** Characters that the lexer may read, with each call counted as `CALL_COST` more. */
 const WORK_MAX = 200_000;
 const CALL_COST = 100;
