@@ -294,8 +294,12 @@ impl Node {
     fn end_of_log(&self) -> String {
         let log = self.ours.as_ref().map(|ours| ours.home.join("stdout.log"));
         let log = log.and_then(|log| fs::read_to_string(log).ok()).unwrap_or_default();
-        let lines: Vec<&str> = log.lines().collect();
-        lines[lines.len().saturating_sub(30)..].join("\n")
+        // An orderly shutdown flushes every table, which would hide its cause.
+        let lines: Vec<&str> =
+            log.lines().filter(|line| !line.to_lowercase().contains("flush")).collect();
+        let exit = self.ours.as_ref().and_then(|ours| ours.process().as_mut()?.try_wait().ok()?);
+        let exit = exit.map_or_else(String::new, |exit| exit.to_string());
+        format!("{}\n{exit}", lines[lines.len().saturating_sub(30)..].join("\n"))
     }
 }
 
