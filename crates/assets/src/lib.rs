@@ -65,16 +65,16 @@ impl Bundle {
     /// Answers a `GET`. None: there is no such file.
     ///
     /// `path` has no leading slash; the empty one is `index.html`. `connect_src` lists the origins
-    /// that the page may talk to beside its own.
+    /// that the page may talk to beside its own; it is asked only when there is such a file.
     #[must_use]
     pub fn respond(
         &self,
         path: &str,
         request: &HeaderMap,
-        connect_src: &[String],
+        connect_src: impl FnOnce() -> Vec<String>,
     ) -> Option<Response<Bytes>> {
         let file = self.files.get(if path.is_empty() { "index.html" } else { path })?;
-        let policy = policy(connect_src);
+        let policy = policy(&connect_src());
         // Browsers keep the old policy after a 304, so a new policy needs a new tag.
         let tag = format!("\"{:016x}\"", self.digest ^ xxh3_64(policy.as_bytes()));
         let response = Response::builder()
@@ -150,7 +150,7 @@ mod tests {
     }
 
     fn get(bundle: &Bundle, path: &str) -> Option<Response<Bytes>> {
-        bundle.respond(path, &HeaderMap::new(), &[])
+        bundle.respond(path, &HeaderMap::new(), Vec::new)
     }
 
     #[test]
@@ -170,7 +170,7 @@ mod tests {
         let tag = get(&bundle("old"), "").unwrap().headers()["etag"].clone();
         let cached = HeaderMap::from_iter([(header::IF_NONE_MATCH, tag)]);
         let status = |script, origins: &[String]| {
-            bundle(script).respond("", &cached, origins).unwrap().status().as_u16()
+            bundle(script).respond("", &cached, || origins.to_vec()).unwrap().status().as_u16()
         };
         let edge = ["https://edge.example".to_owned()];
         assert_eq!([status("old", &[]), status("new", &[]), status("old", &edge)], [304, 200, 200]);

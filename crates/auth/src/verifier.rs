@@ -196,11 +196,14 @@ impl Verifier {
         providers.filter(|it| it.jwks.is_none()).map(|it| it.issuer.clone()).collect()
     }
 
-    /// Replaces the fetched keys of an issuer. None: it has none any more.
-    pub fn set_fetched(&mut self, issuer: &str, keys: Option<Jwks>) {
+    /// Replaces the fetched keys of an issuer. None: it has none any more. Returns whether a key
+    /// came or went.
+    pub fn set_fetched(&mut self, issuer: &str, keys: Option<Jwks>) -> bool {
         self.fetched.remove(issuer);
         self.fetched.extend(keys.map(|keys| (issuer.to_owned(), keys)));
+        let before = std::mem::take(&mut self.trusted);
         self.trusted = self.signers();
+        self.trusted != before
     }
 
     /// Takes over the keys that the verifier before a reload had fetched.

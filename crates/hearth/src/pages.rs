@@ -1,10 +1,14 @@
 //! The web pages that the program carries. `build.rs` lists their files.
 
+use std::sync::LazyLock;
+
 use assets::Bundle;
 
-/// `edge/web`, served by every edge.
+/// `edge/web`, served by every edge. Those of one process share its compressed files.
 pub(crate) fn chat() -> Bundle {
-    Bundle::new(include!(concat!(env!("OUT_DIR"), "/chat.rs")))
+    static CHAT: LazyLock<Bundle> =
+        LazyLock::new(|| Bundle::new(include!(concat!(env!("OUT_DIR"), "/chat.rs"))));
+    CHAT.clone()
 }
 
 /// `crates/node/console`, served by every admin listener.

@@ -21,7 +21,7 @@ pub(super) async fn file(
 ) -> Result<Response, Refused> {
     let path =
         uri.path().strip_prefix('/').filter(|_| matches!(method, Method::GET | Method::HEAD));
-    let file = path.and_then(|path| shared.web.respond(path, &headers, &connect_src(&shared)));
+    let file = path.and_then(|path| shared.web.respond(path, &headers, || connect_src(&shared)));
     Ok(file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?.map(Body::from))
 }
 

@@ -153,7 +153,9 @@ impl Provider {
         let (issuer, fetched) = (&self.issuer, self.fetch_keys().await);
         let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
         metrics::counter!("hearth_edge_key_fetches_total", "outcome" => outcome).increment(1);
-        let set = |keys| verifier.send_modify(|it| Arc::make_mut(it).set_fetched(issuer, keys));
+        // Most fetches bring the same keys, and then no session needs a look.
+        let set =
+            |keys| verifier.send_if_modified(|it| Arc::make_mut(it).set_fetched(issuer, keys));
         let (mut schedule, now) = (lock(&self.schedule), self.started.elapsed());
         match fetched {
             // Its old keys are withdrawn, and clients are asked to come again.

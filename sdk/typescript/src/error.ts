@@ -55,3 +55,8 @@ export function isDoubtful({ code }: Failure): boolean {
 export function isTokenRefused(failure: Failure | undefined): boolean {
   return failure?.code === "unauthenticated" || failure?.code === "token_expired";
 }
+
+/** Neither time nor another edge will help. */
+export function isPermanent(error: HearthError): boolean {
+  return !isRetryable(error) && !isDoubtful(error) && error.alternatives.length === 0;
+}

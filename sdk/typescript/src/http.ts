@@ -6,13 +6,7 @@
  */
 
 import { Rotation } from "./core/rotation.ts";
-import {
-  asHearthError,
-  type HearthError,
-  isDoubtful,
-  isRetryable,
-  isTokenRefused,
-} from "./error.ts";
+import { asHearthError, type HearthError, isPermanent, isTokenRefused } from "./error.ts";
 import type { Call, Method } from "./http/routes.ts";
 import { request } from "./http/transport.ts";
 import { EDGES_MAX } from "./nearest.ts";
@@ -98,7 +92,7 @@ export class Http {
 /** A refused token gets one more try, with a fresh one. */
 function isFinal(error: HearthError, before: HearthError | undefined): boolean {
   if (isTokenRefused(error)) return isTokenRefused(before);
-  return !isRetryable(error) && !isDoubtful(error) && error.alternatives.length === 0;
+  return isPermanent(error);
 }
 
 function targetOf(route: string, { path = {}, query = {} }: Input): string {

@@ -1,7 +1,7 @@
 /** The loop that owns the connection: finds an edge, lets the session run, finds the next. */
 
 import { Rotation } from "./core/rotation.ts";
-import { asHearthError, type Failure, isDoubtful, isRetryable, isTokenRefused } from "./error.ts";
+import { asHearthError, type Failure, isPermanent, isTokenRefused } from "./error.ts";
 import type { Http } from "./http.ts";
 import { Nearest } from "./nearest.ts";
 import { type Connection, dial } from "./session/dial.ts";
@@ -76,8 +76,7 @@ export class Service {
         if (error.code !== "unreachable") this.#rotation.avoid(edge, refusal.alternatives);
         if (error.code === "wrong_zone") this.#nearest.exclude(edge);
         this.#isTokenRefused ||= isTokenRefused(error);
-        const isFinal = !isRetryable(error) && !isDoubtful(error) && !refusal.alternatives.length;
-        if (isFinal && ++this.#refusals >= REFUSALS_MAX) void this.close(error);
+        if (isPermanent(refusal) && ++this.#refusals >= REFUSALS_MAX) void this.close(error);
       }
     }
     emitter.update({ phase: "offline", moving: undefined, error });

@@ -26,9 +26,9 @@ export class Mesh {
   ) {}
 
   /** `world` is the text of a world file; without it the mesh has the three default regions. */
-  static async up({ world, args = [] }: { world?: string; args?: string[] } = {}): Promise<Mesh> {
+  static async up({ world }: { world?: string } = {}): Promise<Mesh> {
     const folder = await mkdtemp(join(tmpdir(), "hearth-"));
-    const command = ["up", "--json", "--data", join(folder, "data"), ...args];
+    const command = ["up", "--json", "--data", join(folder, "data")];
     if (world) {
       await writeFile(join(folder, "world.toml"), world);
       command.push("--world", join(folder, "world.toml"));

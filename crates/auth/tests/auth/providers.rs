@@ -94,7 +94,7 @@ fn fetched_keys_outlive_a_reload_and_not_their_withdrawal() {
     let (tenants, token) = ([("acme", ClaimMapping::default())], acme(&claims()));
     let (mut first, mut reloaded) = (verifier(&tenants), verifier(&tenants));
     assert_eq!(first.verify_identity(&token, NOW_MS), Err(AuthError::KeysUnavailable));
-    first.set_fetched(ACME, Some(keys()));
+    assert_eq!([(); 2].map(|()| first.set_fetched(ACME, Some(keys()))), [true, false]);
     reloaded.inherit_fetched(&first);
     let signed_by = reloaded.verify_identity(&token, NOW_MS).unwrap().signed_by;
     reloaded.set_fetched(ACME, Some(Jwks::parse_published(r#"{"keys":[]}"#).unwrap().0));

@@ -55,7 +55,7 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
 
 async fn page(State(console): Shared, file: Option<Path<String>>, headers: HeaderMap) -> Response {
     let file = file.as_ref().map_or("", |Path(file)| file);
-    match console.options.page.respond(file, &headers, &[]) {
+    match console.options.page.respond(file, &headers, Vec::new) {
         Some(response) => response.map(Body::from),
         None => problem(StatusCode::NOT_FOUND, "the console has no such file"),
     }

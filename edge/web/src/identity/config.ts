@@ -1,24 +1,11 @@
 // The edge's `/v1/config`. The last answer is kept, so the page finds other edges when its own is gone.
 
+import type { ConfigResponse, IssuerEntry } from "@hearth/client";
 import { stored } from "../storage/local.ts";
 
-export interface Issuer {
-  name: string;
-  issuer: string;
-  client_id: string;
-  scopes: string[];
-  resource?: string | null;
-}
+export type Issuer = IssuerEntry;
 
-interface Config {
-  region: string;
-  edges: { region: string; url: string }[];
-  dev_login: boolean;
-  issuers: Issuer[];
-  features: string[];
-}
-
-export const config = stored<Config | undefined>("config", undefined);
+export const config = stored<ConfigResponse | undefined>("config", undefined);
 
 export async function refreshConfig(): Promise<void> {
   try {

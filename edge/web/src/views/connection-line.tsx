@@ -25,7 +25,7 @@ export function ConnectionLine() {
         {delayed && ` · ${t.waiting(waiting.value)}`}
         {(storeFailed || storageFailed.value) && ` · ${t.storageFailed}`}
       </span>
-      {calm && edge && <bdi class="edge">{new URL(edge).host}</bdi>}
+      {calm && edge && <bdi>{new URL(edge).host}</bdi>}
       {signInExpired.value && issuer && (
         <button type="button" class="chip" onClick={() => attempt(signInAt(issuer))}>
           {t.signInAgain}

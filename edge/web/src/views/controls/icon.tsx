@@ -5,7 +5,6 @@ import type { ComponentProps } from "preact";
 const RING = "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18";
 
 const PATHS = {
-  archive: "M3 5h18v4H3zM5 9v10h14V9M10 13h4",
   back: "m14 5-7 7 7 7",
   block: `${RING}M6 6l12 12`,
   channel: "M4 10v4h4l9 5V5l-9 5zM8 14v5M20.5 10v4",
