@@ -129,24 +129,24 @@ async fn the_inbox_lists_what_one_is_in() {
 #[tokio::test]
 async fn the_inbox_is_paged_from_the_conversation_last_active() {
     let bench = Bench::start().await;
-    let mut made: Vec<_> = (0..5).map(|_| bench.group("ann", &[]).to_string()).collect();
+    let made: Vec<_> = (0..5).map(|_| bench.group("ann", &[])).collect();
     let (mut seen, mut path) = (Vec::new(), "/v1/inbox?limit=2".to_owned());
     loop {
         let page = bench.get("ann", &path).await;
         let lines = page.body["conversations"].as_array().unwrap();
-        seen.extend(lines.iter().map(|line| line["conversation_id"].as_str().unwrap().to_owned()));
+        seen.extend(lines.iter().map(|line| {
+            let id: ConversationId = line["conversation_id"].as_str().unwrap().parse().unwrap();
+            (line["last_ts_ms"].as_u64().unwrap(), id)
+        }));
         let Some(next) = page.body["next"].as_str() else { break };
         path = format!("/v1/inbox?limit=2&cursor={next}");
     }
     assert!(seen.len() == 5, "{seen:?}");
     let asked = bench.owner.homes().queries.clone();
     assert!(matches!(asked[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{asked:?}");
-    // All were active at the same time, so the order is that of ids, from the last.
-    let ids = |texts: &[String]| -> Vec<ConversationId> {
-        texts.iter().map(|text| text.parse().unwrap()).collect()
-    };
-    made.sort_by_key(|text| std::cmp::Reverse(text.parse::<ConversationId>().unwrap()));
-    assert_eq!(ids(&seen), ids(&made));
+    // Ids order those of the same millisecond.
+    assert!(seen.is_sorted_by(|a, b| a > b), "{seen:?}");
+    assert!(made.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");
     let id = &made[0];
     for bad in [format!("1.{id}"), format!("1.2.{id}.3"), format!("-1.2.{id}"), "1.2.".to_owned()] {
         let refused = bench.get("ann", &format!("/v1/inbox?cursor={bad}")).await;
