@@ -29,6 +29,16 @@ tags:
     description: Of the caller
   - name: people
     description: Profiles, settings and blocks
+  - name: push
+    description: Notifications on devices that are away
+  - name: search
+    description: Messages by their words
+  - name: media
+    description: Files and pictures
+  - name: hooks
+    description: Webhooks and bots
+  - name: moderation
+    description: Reports, suspensions and rules
   - name: admin
     description: Of one process, on a port of its own
 paths:
@@ -690,6 +700,12 @@ paths:
       responses:
         "204": { description: It has none any more. }
         default: { $ref: "#/components/responses/Problem" }
+  # push
+  # search
+  # media
+  # hooks
+  # moderation
+  # admin
   /healthz:
     servers: &admin
       - url: "{admin}"
@@ -1902,3 +1918,8 @@ components:
           code: wrong_zone
           detail: this edge may not serve the tenant's zone
           alternatives: ["http://127.0.0.1:8081"]
+    # push
+    # search
+    # media
+    # hooks
+    # moderation

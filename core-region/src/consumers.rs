@@ -1,5 +1,5 @@
-//! What follows the committed log of a shard: notes to inboxes today; push, search, hooks, audit
-//! and archive later. A consumer is one type with one method. Its [`runner`] owns all the rest: the
+//! What follows the committed log of a shard: notes to inboxes, and the consumers of
+//! services. A consumer is one type with one method. Its [`runner`] owns all the rest: the
 //! place in the log, the bounded window, the durable cursor, retries, metrics.
 //!
 //! Effects happen at least once, in slot order a shard; a consumer makes them idempotent. A
@@ -59,6 +59,8 @@ pub enum Done {
 pub enum ConsumerError {
     #[error(transparent)]
     Store(#[from] StoreError),
+    #[error(transparent)]
+    Refused(#[from] Refusal),
     #[error("{0}")]
     Failed(String),
 }
@@ -211,6 +213,13 @@ impl Consumers {
         make: impl Fn() -> C + Send + Sync + 'static,
     ) -> Self {
         self.makes.push(Arc::new(move || Box::new(make())));
+        self
+    }
+
+    /// These and the others.
+    #[must_use]
+    pub fn and(mut self, others: Self) -> Self {
+        self.makes.extend(others.makes);
         self
     }
 

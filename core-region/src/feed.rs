@@ -69,7 +69,8 @@ impl Crossings {
             ConversationKind::Group
             | ConversationKind::Channel
             | ConversationKind::Direct
-            | ConversationKind::People => &self.conversations,
+            | ConversationKind::People
+            | ConversationKind::Registry => &self.conversations,
         }
     }
 }

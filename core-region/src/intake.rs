@@ -67,7 +67,7 @@ pub(crate) async fn run(intake: Arc<Intake>) {
                 );
             }
             // The mesh refuses the unknown. Of the others, cores know nothing: dropped, they end.
-            Purpose::Unknown(_) | Purpose::Presence | Purpose::Report => {}
+            Purpose::Unknown(_) | Purpose::Presence | Purpose::Report | Purpose::Service => {}
             Purpose::Replica => {
                 let span = tracing::debug_span!("replica", %peer);
                 intake.tasks.spawn(

@@ -8,6 +8,7 @@ mod config;
 pub(crate) mod conversations;
 pub(crate) mod devices;
 pub(crate) mod extract;
+mod forward;
 pub(crate) mod groups;
 pub(crate) mod inbox;
 pub(crate) mod invites;
@@ -17,6 +18,7 @@ mod page;
 pub(crate) mod people;
 pub(crate) mod problem;
 pub(crate) mod receipts;
+mod services;
 pub(crate) mod token;
 mod web;
 
@@ -74,6 +76,7 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
         .route("/v1/limits", get(limits::limits))
         .route("/v1/config", get(config::config))
         .route("/v1/dev/token", post(config::dev_token))
+        .merge(services::router())
         .fallback(web::file)
         .method_not_allowed_fallback(|| async {
             let refused =

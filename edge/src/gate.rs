@@ -101,9 +101,7 @@ pub(crate) async fn admit(
     if let Some(stranger) = stranger {
         stranger.prove();
     }
-    if let Some(connection) = extensions.get::<Arc<Connection>>() {
-        connection.prove();
-    }
+    prove(extensions);
     residency::check(shared, endpoint, &claims.tenant)?;
     if shared.is_draining() {
         let alternatives = residency::alternatives(shared, &claims.tenant);
@@ -114,6 +112,13 @@ pub(crate) async fn admit(
         shared.rates.take(&actor(&claims), Asked::Request)?;
     }
     Ok(claims)
+}
+
+/// The request's connection is a stranger's no longer.
+pub(crate) fn prove(extensions: &Extensions) {
+    if let Some(connection) = extensions.get::<Arc<Connection>>() {
+        connection.prove();
+    }
 }
 
 /// The user of a token.

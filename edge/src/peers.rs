@@ -47,7 +47,7 @@ pub(crate) async fn serve(shared: Arc<Shared>) {
             // An edge owns no shard. Dropped, the channel is closed.
             Purpose::Shard(_) | Purpose::Replica | Purpose::Feed { .. } | Purpose::Unknown(_) => {}
             // The mesh hands these to the console.
-            Purpose::Report => {}
+            Purpose::Report | Purpose::Service => {}
         }
     }
 }

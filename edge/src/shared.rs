@@ -10,7 +10,7 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use topology::World;
 use wire::command::Refusal;
-use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, TenantId};
+use wire::{ConversationId, ErrorCode, NodeId, TenantId};
 
 use crate::backfill::flights::Flights;
 use crate::gate::addresses::Addresses;
@@ -201,7 +201,7 @@ impl Shared {
         let zone = self.world.tenancy(tenant).map(|tenant| tenant.zone);
         let fits = zone == Some(conversation.shard.zone)
             && self.world.has_shard(&conversation.shard)
-            && !matches!(conversation.kind, ConversationKind::User | ConversationKind::People);
+            && conversation.kind.is_chat();
         if fits { Ok(()) } else { Err(Refusal::new(ErrorCode::NotFound, "no such conversation")) }
     }
 }

@@ -73,8 +73,8 @@ pub struct Mesh {
     up: Option<Child>,
     dir: TempDir,
     args: Vec<String>,
-    /// A world that was written for this mesh alone.
-    world: Option<tempfile::NamedTempFile>,
+    /// Settings that were written for this mesh alone.
+    files: Vec<tempfile::NamedTempFile>,
     /// The ready line.
     pub ready: Value,
 }
@@ -100,7 +100,18 @@ impl Mesh {
         std::fs::write(file.path(), load_world(world)).expect("a world");
         let world = ["--world", file.path().to_str().expect("UTF-8")];
         let mut mesh = Self::up_with(&[&world[..], args].concat());
-        mesh.world = Some(file);
+        mesh.files.push(file);
+        mesh
+    }
+
+    /// As [`Mesh::for_load`] of three regions, with this text as its `services.toml`.
+    #[must_use]
+    pub fn with_services(services: &str) -> Self {
+        let file = tempfile::NamedTempFile::new().expect("a file");
+        std::fs::write(file.path(), services).expect("the services' settings");
+        let args = ["--services", file.path().to_str().expect("UTF-8")];
+        let mut mesh = Self::for_load_with("three-regions", &args);
+        mesh.files.push(file);
         mesh
     }
 
@@ -118,7 +129,7 @@ impl Mesh {
     }
 
     fn started(dir: TempDir, args: Vec<String>) -> Self {
-        let mut mesh = Self { up: None, dir, args, world: None, ready: Value::Null };
+        let mut mesh = Self { up: None, dir, args, files: Vec::new(), ready: Value::Null };
         mesh.start();
         mesh
     }

@@ -47,6 +47,26 @@ const ARROWS: &[(&str, &[&str])] = &[
             "wire",
         ],
     ),
+    (
+        "service",
+        &[
+            "conversation",
+            "core-region",
+            "mesh",
+            "net",
+            "runtime",
+            "shard-client",
+            "store",
+            "topology",
+            "wire",
+        ],
+    ),
+    ("push", OF_A_SERVICE),
+    ("search", OF_A_SERVICE),
+    ("media", OF_A_SERVICE),
+    ("hooks", OF_A_SERVICE),
+    ("moderation", OF_A_SERVICE),
+    ("export", OF_A_SERVICE),
     ("client", &["conversation", "net", "wire"]),
     ("test-cluster", &[]),
     ("fuzz", EVERYONE),
@@ -54,6 +74,10 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("sim", EVERYONE),
     ("stories", EVERYONE),
 ];
+
+/// No service knows another.
+const OF_A_SERVICE: &[&str] =
+    &["auth", "conversation", "net", "runtime", "service", "store", "topology", "wire"];
 
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
@@ -63,11 +87,18 @@ const EVERYONE: &[&str] = &[
     "conversation",
     "core-region",
     "edge",
+    "export",
     "hearth",
+    "hooks",
+    "media",
     "mesh",
+    "moderation",
     "net",
     "node",
+    "push",
     "regional",
+    "search",
+    "service",
     "store",
     "test-cluster",
     "topology",
@@ -85,6 +116,10 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("fjall", &["store"]),
     ("scylla", &["store"]),
     ("redis", &["regional"]),
+    ("tantivy", &["search"]),
+    ("object_store", &["media"]),
+    ("rskafka", &["export"]),
+    ("async-nats", &["export"]),
     ("hashring", &["topology"]),
     ("jsonwebtoken", &["auth"]),
     // `node` for the admin endpoint of every process; `hearth` for the loopback port by which its

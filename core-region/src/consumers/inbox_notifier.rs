@@ -194,6 +194,7 @@ impl InboxNotifier {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => return Ok(Vec::new()),
         };
         let to_stream = |(user, command): (UserId, MeshCommand)| {
@@ -317,6 +318,7 @@ fn personal_notes(
         | Event::InvitesChanged(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Stored(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }
@@ -357,6 +359,7 @@ fn commands(change: &Change, name: Option<&SmolStr>) -> Vec<(UserId, MeshCommand
         | Event::Blocked(_)
         | Event::Configured(_)
         | Event::Listed(_)
+        | Event::Stored(_)
         | Event::Unknown(_) => Vec::new(),
     }
 }

@@ -83,12 +83,17 @@ pub(crate) fn check(
     peer: &NodeId,
     frame: &ToOwner,
 ) -> Result<(), Refusal> {
+    // Tables hold secrets, and an edge may stand outside the zone.
+    if let ToOwner::Query { conversation, .. } | ToOwner::Watch { conversation, .. } = frame
+        && conversation.kind == ConversationKind::Registry
+    {
+        cores_only(peer.role)?;
+    }
     match frame {
         ToOwner::Command { actor, conversation, command, .. } => {
             belongs(world, shard, conversation)?;
             match command {
                 Command::User(command) => {
-                    edges_only(peer.role, "a core does not speak for users")?;
                     tenant_lives_here(world, shard, actor)?;
                     user_names(world, conversation, actor, command)
                 }
@@ -101,7 +106,9 @@ pub(crate) fn check(
         }
         ToOwner::Query { actor, conversation, query, .. } => {
             belongs(world, shard, conversation)?;
-            edges_only(peer.role, "only an edge may ask this")?;
+            if matches!(query, Query::Entries { .. }) {
+                cores_only(peer.role)?;
+            }
             may_query(world, shard, conversation, actor.as_ref(), query)
         }
         ToOwner::Watch { conversation, .. } => {
@@ -152,6 +159,7 @@ fn may_query(
             | Query::History { .. }
             | Query::Thread { .. }
             | Query::Changes { .. }
+            | Query::Entries { .. }
             | Query::View { .. },
             _,
         ) => {}
@@ -206,9 +214,7 @@ fn edges_only(role: NodeRole, otherwise: &str) -> Result<(), Refusal> {
 fn cores_only(role: NodeRole) -> Result<(), Refusal> {
     match role {
         NodeRole::Core => Ok(()),
-        NodeRole::Edge => {
-            Err(refuse(ErrorCode::Forbidden, "only a core may say who joined or what moves"))
-        }
+        NodeRole::Edge => Err(refuse(ErrorCode::Forbidden, "an edge may not ask this")),
     }
 }
 
@@ -273,6 +279,11 @@ fn mesh_names(
         MeshCommand::NoteBlocked { user, .. } => {
             tenant_lives_here(world, shard, actor)?;
             world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)
+        }
+        MeshCommand::Write(write) => {
+            tenant_lives_here(world, shard, actor)?;
+            let own = world.user_stream_id(&actor.tenant, &actor.user);
+            [own, world.table_id(&actor.tenant, &write.table)].contains(&Some(*id))
         }
         MeshCommand::NoteListed { letter, .. } => {
             tenant_lives_here(world, shard, actor)?;

@@ -130,6 +130,10 @@ impl Dispatch {
                 let found = entry.conversation.directory().find(&begins, limit.into());
                 self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(Answer::People(found)));
             }
+            Ask::Query { rid, query: Query::Entries { prefix, after, limit }, .. } => {
+                let entries = entry.conversation.entries(&prefix, after.as_deref(), limit);
+                self.decider.reply(entry, ReplyTo { outbox: from, rid }, Ok(entries));
+            }
             Ask::Query { rid, actor, conversation, query } => {
                 let to = ReplyTo { outbox: from, rid };
                 let is_of_receipts = matches!(query, Query::Receipts { .. });

@@ -87,8 +87,11 @@ impl Queries {
                 let Some(actor) = actor else { return to.reply(Err(only_their_own())) };
                 receipts(&entry.conversation, actor.user, seq)
             }
-            // The first two wait for what was decided before, and the gate has refused the third.
-            Query::Person { .. } | Query::People { .. } | Query::Unknown(_) => {
+            // The gate has refused the last; the others wait for what was decided before.
+            Query::Person { .. }
+            | Query::People { .. }
+            | Query::Entries { .. }
+            | Query::Unknown(_) => {
                 let message = "this node does not know queries of this kind";
                 return to.reply(Err(Refusal::new(ErrorCode::UnknownType, message)));
             }

@@ -116,6 +116,7 @@ fn is_read(ask: &Ask) -> bool {
         | Query::Inbox { .. }
         | Query::ConversationCount
         | Query::Person { .. }
+        | Query::Entries { .. }
         | Query::Unknown(_) => false,
     }
 }

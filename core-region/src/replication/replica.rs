@@ -142,6 +142,7 @@ impl Replica {
             | Query::Receipts { .. }
             | Query::Person { .. }
             | Query::People { .. }
+            | Query::Entries { .. }
             | Query::Unknown(_) => None,
         })
     }

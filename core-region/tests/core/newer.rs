@@ -141,7 +141,8 @@ fn newer_change(change: &Change) -> Vec<u8> {
         | Event::ProfileChanged(_)
         | Event::Blocked(_)
         | Event::Configured(_)
-        | Event::Listed(_) => later(&mut fields),
+        | Event::Listed(_)
+        | Event::Stored(_) => later(&mut fields),
     }
     let Change { conversation, ver, epoch, ts_ms, .. } = change;
     let mut record = Vec::new();

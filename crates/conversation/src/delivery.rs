@@ -101,6 +101,7 @@ impl Delivered for Change {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => None,
         }
     }

@@ -34,6 +34,7 @@ mod receipt;
 mod role;
 mod row;
 mod setting;
+mod table;
 mod thread;
 mod value;
 
@@ -75,6 +76,7 @@ pub use self::receipt::{DeliveredRow, ReadReceiptRow, stamp_of_receipt};
 pub use self::role::RoleRow;
 pub use self::row::{ClusteringKey, Kind, Partition, Projection, RowId, StampedRow, WholeRow};
 pub use self::setting::SettingRow;
+pub use self::table::EntryRow;
 pub use self::thread::{ReplyRow, ThreadRow};
 
 /// The rows of a frame.
@@ -159,6 +161,7 @@ impl Rows {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => Content::Change(change.bytes().clone()),
         };
         match &change.event {
@@ -206,6 +209,9 @@ impl Rows {
             Event::Blocked(blocked) => self.put(&BlockRow::new(conversation, blocked, at), at),
             Event::Configured(configured) => {
                 self.put(&ConfiguredRow::new(conversation, configured, at), at);
+            }
+            Event::Stored(stored) => {
+                self.put(&EntryRow { conversation, stored: stored.clone(), at }, at);
             }
             Event::Listed(listed) => self.put(&ListedRow::new(conversation, listed, at), at),
             // A newer node's: kept for those who catch up by `ver`, and counted.

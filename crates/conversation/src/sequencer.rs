@@ -19,6 +19,7 @@ mod receipts;
 mod recover;
 mod relocate;
 mod settings;
+mod table;
 mod targets;
 mod view;
 
@@ -44,6 +45,7 @@ use crate::roles;
 use crate::shard::Starts;
 use invites::Invites;
 use settings::Settings;
+use table::Table;
 use targets::Targets;
 
 pub use amend::{Needed, check_amendment};
@@ -69,6 +71,8 @@ pub struct Conversation {
     person: Person,
     /// For a directory.
     directory: PeopleIndex,
+    /// For a registry, and for a user stream.
+    table: Table,
     dedupe: Dedupe,
     targets: Targets,
     receipts: Told,
@@ -176,6 +180,7 @@ impl Outcome {
             | Event::Left(_)
             | Event::Active(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => Self::Noted,
         }
     }
@@ -209,6 +214,7 @@ impl Conversation {
             inbox: Arc::default(),
             person: Person::default(),
             directory: PeopleIndex::default(),
+            table: Table::default(),
             dedupe: Dedupe::complete(),
             targets: Targets::default(),
             receipts: Told::default(),
@@ -240,6 +246,7 @@ impl Conversation {
             inbox: Arc::new(Inbox::load(rows.inbox, &rows.activity, &rows.configured)),
             person: person::load(rows.profile, rows.blocks),
             directory: PeopleIndex::load(rows.listed.iter().map(|row| &row.listed)),
+            table: Table::load(rows.entries.into_iter().map(|row| row.stored)),
             dedupe,
             targets: Targets::default(),
             receipts: Told::default(),
@@ -334,6 +341,7 @@ impl Conversation {
                 Arc::make_mut(&mut self.inbox).configure(configured);
             }
             Event::Listed(listed) => self.directory.list(listed),
+            Event::Stored(stored) => self.table.apply(stored.clone()),
             // From a newer node: it counts, whatever it is.
             Event::Unknown(_) => {}
         }

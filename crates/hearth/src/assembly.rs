@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use core_region::{Consumers, Core, CoreOptions, FailoverError, FailoverReport, InboxNotifier};
+use core_region::{Core, CoreOptions, FailoverError, FailoverReport, InboxNotifier};
 
 use edge::{Edge, EdgeOptions, EdgeUrls, Site};
 use mesh::{Mesh, MeshOptions};
@@ -22,11 +22,7 @@ use wire::{ConversationId, NodeId, NodeRole, TenantId, UserId};
 pub(crate) use verifier::{fetch, verifier};
 
 use crate::api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus, ShardStatus};
-
-/// What follows the shard logs of every core.
-fn consumers() -> Consumers {
-    Consumers::new().with(InboxNotifier::of_core())
-}
+use crate::services::Services;
 
 /// A move that has not arrived by then is not waited for: it goes on by itself.
 const MOVE_WAIT: Duration = Duration::from_secs(60);
@@ -41,7 +37,7 @@ pub(crate) struct Plan {
 }
 
 /// What it does, and what it needs for that.
-#[expect(clippy::large_enum_variant, reason = "there is one a node")]
+#[allow(clippy::large_enum_variant, reason = "there is one a node")]
 pub(crate) enum PartPlan {
     Core(CorePlan),
     Edge(EdgePlan),
@@ -52,6 +48,7 @@ pub(crate) struct CorePlan {
     /// Its region's view of the store.
     pub(crate) store: Arc<dyn Store>,
     pub(crate) limits: core_region::Limits,
+    pub(crate) services: Services,
 }
 
 /// What an edge needs.
@@ -82,6 +79,8 @@ pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) mesh: Mesh,
     pub(crate) part: Part,
+    /// The tasks of its services; an edge has none.
+    services: Option<node::Tasks>,
 }
 
 /// What a node does.
@@ -97,23 +96,29 @@ impl Node {
     /// # Errors
     /// When a socket cannot be bound or a certificate is refused.
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
-        let Plan { world, mesh: options, part } = plan;
+        let Plan { world, mesh: mut options, part } = plan;
+        if let PartPlan::Core(core) = &part {
+            core.services.offer(&mut options.features);
+        }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;
-        let part = match part {
-            PartPlan::Core(CorePlan { store, limits }) => {
-                let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers());
-                Part::Core(Core::start(CoreOptions { limits, ..options }))
+        let (part, services) = match part {
+            PartPlan::Core(CorePlan { store, limits, services }) => {
+                let (site, consumers) =
+                    services.start(world.clone(), mesh.clone(), store.clone(), net).await?;
+                let consumers = consumers.with(InboxNotifier::of_core());
+                let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
+                (Part::Core(Core::start(CoreOptions { limits, ..options })), Some(site.tasks))
             }
             PartPlan::Edge(EdgePlan { bind, edges, options }) => {
                 let listener =
                     net.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
                 let (node, edges) = (id.clone(), edges(&mesh));
                 let site = Site { node, world, mesh: mesh.clone(), listener, edges };
-                Part::Edge(Edge::start(site, options)?)
+                (Part::Edge(Edge::start(site, options)?), None)
             }
         };
-        Ok(Self { id, mesh, part })
+        Ok(Self { id, mesh, part, services })
     }
 
     /// Gives its shards to others, or asks its sessions to leave, spread over `spread`. Resolves
@@ -141,6 +146,9 @@ impl Node {
         match &self.part {
             Part::Core(core) => core.stop(wait).await,
             Part::Edge(edge) => edge.stop(wait).await,
+        }
+        if let Some(services) = &self.services {
+            services.stop(wait).await;
         }
         self.mesh.shutdown(LEAVE_WAIT).await;
     }
@@ -306,6 +314,7 @@ impl Node {
     /// Why it should get no work, as far as it knows by itself.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
+        panicked.extend(self.services.iter().flat_map(node::Tasks::panicked));
         let mut troubles = Vec::new();
         if let Some(why) = self.mesh.outlived() {
             troubles.push(format!("mesh: every other node refuses this one: {why}"));

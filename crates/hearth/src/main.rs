@@ -8,6 +8,7 @@
 //! | [`node_process`] | `core` and `edge`: one node of a real deployment |
 //! | [`api`] | what operators ask of either, and its client |
 //! | [`assembly`] | puts nodes together, for `up` and for `core` and `edge` |
+//! | [`services`] | which of push, search, media, hooks and moderation a node runs |
 //! | [`status`], [`observation`] | how such a node stands: for `/status`, and for the console |
 //! | [`authority`] | the certificate authority of a mesh |
 //! | [`limits`] | the bounds of nodes, as files configure them |
@@ -29,6 +30,7 @@ mod observation;
 mod out;
 mod pages;
 mod runtime;
+mod services;
 mod status;
 mod text;
 

@@ -60,6 +60,7 @@ use self::site::Site;
 use self::store::Health;
 use self::trust::TrustAnchors;
 use crate::assembly::{CorePlan, EdgePlan, Node, PartPlan, Plan};
+use crate::services::Services;
 
 /// Tasks that only look may take so long to end.
 const END_WAIT: Duration = Duration::from_secs(1);
@@ -269,6 +270,7 @@ impl Process {
     /// Waits for its store.
     async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
         let (shared, site) = (&self.shared, &self.shared.site);
+        let services = Services::read(config.services.file.as_deref())?;
         let (connection, store) = store::open(config, site, &shared.health).await?;
         let watch = store::watch(
             store.clone(),
@@ -288,7 +290,7 @@ impl Process {
         if shared.store.set(connection).is_err() {
             bail!("the node was started twice");
         }
-        Ok(CorePlan { store, limits: config.limits.limits() })
+        Ok(CorePlan { store, limits: config.limits.limits(), services })
     }
 
     /// What dashboards compare over all nodes: the world, and when certificates end.

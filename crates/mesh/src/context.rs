@@ -64,6 +64,7 @@ pub(crate) struct NodeContext {
     pub(crate) arrivals: mpsc::Sender<Arrival>,
     /// Apart from the others, so that consoles take no room from messages.
     pub(crate) report_arrivals: mpsc::Sender<Arrival>,
+    pub(crate) call_arrivals: mpsc::Sender<Arrival>,
     pub(crate) relays: Arc<Semaphore>,
     pub(crate) rng: Mutex<StdRng>,
     /// Counts the ends of channels from this node to itself.
@@ -126,8 +127,13 @@ impl NodeContext {
             tracing::warn!(node = %self.node, %peer, kind, "unknown purpose, refusing a channel");
             return arrival.2.refuse(crate::codes::PURPOSE);
         }
-        let queue =
-            if arrival.1 == Purpose::Report { &self.report_arrivals } else { &self.arrivals };
+        let queue = if arrival.1 == Purpose::Report {
+            &self.report_arrivals
+        } else if arrival.1 == Purpose::Service {
+            &self.call_arrivals
+        } else {
+            &self.arrivals
+        };
         if let Err(error) = queue.try_send(arrival) {
             let (peer, purpose, channel) = error.into_inner();
             tracing::warn!(node = %self.node, %peer, ?purpose, "nobody accepts: channel refused");

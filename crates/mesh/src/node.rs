@@ -44,6 +44,7 @@ struct Handle {
     ctx: Arc<NodeContext>,
     arrivals: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
     report_arrivals: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
+    call_arrivals: tokio::sync::Mutex<mpsc::Receiver<Arrival>>,
     mute: Mute,
 }
 
@@ -103,6 +104,7 @@ impl Mesh {
         let (gossip, events) = GossipHandle::new();
         let (membership_out, membership) = watch::channel(Arc::default());
         let (arrive, arrivals) = mpsc::channel(ACCEPT_QUEUE);
+        let (call_arrive, calls) = mpsc::channel(ACCEPT_QUEUE);
         let (report_arrive, reports) = mpsc::channel(ACCEPT_QUEUE);
         let ctx = Arc::new(NodeContext {
             peers: PeerTable::new(node.clone()),
@@ -124,6 +126,7 @@ impl Mesh {
             membership,
             arrivals: arrive,
             report_arrivals: report_arrive,
+            call_arrivals: call_arrive,
             relays: Arc::new(Semaphore::new(RELAYED_MAX)),
             rng: Mutex::new(StdRng::seed_from_u64(seed)),
             loopbacks: TaskTracker::new(),
@@ -139,7 +142,8 @@ impl Mesh {
         }
         tracing::info!(node = %ctx.node, addr = %ctx.addr, incarnation, "mesh started");
         let (arrivals, report_arrivals) = (arrivals.into(), reports.into());
-        Ok(Self { handle: Arc::new(Handle { ctx, arrivals, report_arrivals, mute }) })
+        let handle = Handle { ctx, arrivals, report_arrivals, call_arrivals: calls.into(), mute };
+        Ok(Self { handle: Arc::new(handle) })
     }
 
     pub(crate) fn ctx(&self) -> &Arc<NodeContext> {
@@ -192,6 +196,22 @@ impl Mesh {
         let mut arrivals = self.handle.report_arrivals.lock().await;
         let (_, _, channel) = self.ctx().stop.run_until_cancelled(arrivals.recv()).await??;
         Some(channel)
+    }
+
+    /// As [`Mesh::accept`], for channels of [`Purpose::Service`], which arrive only here.
+    pub async fn accept_call(&self) -> Option<Channel> {
+        let mut arrivals = self.handle.call_arrivals.lock().await;
+        let (_, _, channel) = self.ctx().stop.run_until_cancelled(arrivals.recv()).await??;
+        Some(channel)
+    }
+
+    /// Whether a node answers calls to this service; none without a link to it.
+    #[must_use]
+    pub fn offers(&self, node: &NodeId, service: &str) -> Option<bool> {
+        if node == self.node() {
+            return Some(self.features().offers(service));
+        }
+        self.ctx().peers.link(node).map(|link| link.features.offers(service))
     }
 
     /// The nodes that are alive, this one included; updated at every change.

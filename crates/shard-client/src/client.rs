@@ -43,6 +43,13 @@ pub struct Request {
 /// See [`Request::respond`].
 type Respond = Box<dyn FnOnce(Response) + Send + Sync>;
 
+/// A request that has no number yet.
+struct Queued {
+    conversation: ConversationId,
+    frame: Box<dyn FnOnce(u64) -> ToOwner + Send + Sync>,
+    respond: Respond,
+}
+
 /// What a request came to.
 #[derive(Debug)]
 pub enum Response {
@@ -73,17 +80,38 @@ struct Shared {
     mesh: Mesh,
     views: watch::Receiver<Arc<OwnerView>>,
     tasks: Tasks,
+    /// Whether it sends a request again that was refused for now.
+    retries: bool,
     /// Unbounded here, bounded by what each consumer has outstanding.
-    queues: Mutex<HashMap<ShardId, mpsc::UnboundedSender<Request>>>,
+    queues: Mutex<HashMap<ShardId, mpsc::UnboundedSender<Queued>>>,
 }
 
 impl ShardClient {
     /// Sends from this node, in its own tasks.
     #[must_use]
     pub fn new(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
+        Self::start(world, mesh, tasks, true)
+    }
+
+    /// As [`ShardClient::new`], but a transient refusal is an answer. So it delays no other request.
+    #[must_use]
+    pub fn without_retries(world: Arc<World>, mesh: Mesh, tasks: Tasks) -> Self {
+        Self::start(world, mesh, tasks, false)
+    }
+
+    fn start(world: Arc<World>, mesh: Mesh, tasks: Tasks, retries: bool) -> Self {
         let (follow, views) = OwnerView::follow(mesh.membership(), world.clone());
         tasks.spawn_until_stop("owner-view", follow.run());
-        Self { shared: Arc::new(Shared { world, mesh, views, tasks, queues: Mutex::default() }) }
+        Self {
+            shared: Arc::new(Shared {
+                world,
+                mesh,
+                views,
+                tasks,
+                retries,
+                queues: Mutex::default(),
+            }),
+        }
     }
 
     /// A user's own stream; none when the world does not know the tenant.
@@ -127,7 +155,21 @@ impl ShardClient {
 
     /// Takes a request, to be delivered at least once. Never waits.
     pub fn send(&self, request: Request) {
-        let shard = request.shard;
+        let Request { shard, conversation, actor, command, respond } = request;
+        let frame =
+            move |rid| ToOwner::Command { rid, actor, conversation, command: command.into() };
+        self.send_frame(shard, conversation, frame, respond);
+    }
+
+    /// As [`ShardClient::send`], for any command or query. `frame` gets the request's number.
+    pub fn send_frame(
+        &self,
+        shard: ShardId,
+        conversation: ConversationId,
+        frame: impl FnOnce(u64) -> ToOwner + Send + Sync + 'static,
+        respond: Respond,
+    ) {
+        let request = Queued { conversation, frame: Box::new(frame), respond };
         let mut queues = self.shared.queues.lock().unwrap_or_else(PoisonError::into_inner);
         let queue = queues.entry(shard).or_insert_with(|| {
             #[expect(
@@ -166,7 +208,7 @@ enum StreamOver {
 }
 
 impl Driver {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Request>) {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<Queued>) {
         let mut backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
         loop {
             if self.open.is_empty() {
@@ -191,9 +233,7 @@ impl Driver {
         }
     }
 
-    fn take(&mut self, request: Request) {
-        let Request { conversation, actor, command, respond, .. } = request;
-        let frame = |rid| ToOwner::Command { rid, actor, conversation, command: command.into() };
+    fn take(&mut self, Queued { conversation, frame, respond }: Queued) {
         let pushed = self.open.push(conversation, frame, respond, None);
         debug_assert!(pushed.is_ok(), "a request is taken only when there is room");
     }
@@ -216,7 +256,7 @@ impl Driver {
     async fn drive(
         &mut self,
         channel: Channel,
-        requests: &mut mpsc::UnboundedReceiver<Request>,
+        requests: &mut mpsc::UnboundedReceiver<Queued>,
         has_answered: &mut bool,
     ) -> StreamOver {
         let (mut sender, mut receiver) = channel.split();
@@ -281,6 +321,7 @@ impl Driver {
         }
         if let Response::Answered(Err(refusal)) = &response
             && refusal.code.is_retryable()
+            && self.shared.retries
         {
             return Taken::SendAgain;
         }

@@ -7,6 +7,7 @@
 //! | [`connect`] | opens a stream to an owner, and notices its death |
 //! | [`pending`] | requests in order, answered by number, sent again on the next stream; pure |
 //! | [`client`] | the client of a core: commands that are sent until they are answered |
+//! | [`calls`] | finds a node that runs a service, and calls it |
 //!
 //! An edge has a driver of its own over the first three, because its streams also carry the feed of
 //! what its sessions watch.
@@ -16,6 +17,7 @@
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod calls;
 mod client;
 pub mod connect;
 pub mod owner_view;

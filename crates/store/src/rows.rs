@@ -180,12 +180,14 @@ impl<S: Rows> Projections for S {
             // It may be there before it is opened: one of the two has blocked the other.
             ConversationKind::Direct => kinds.extend([Kind::Pins, Kind::Block]),
             ConversationKind::People => kinds.push(Kind::Listed),
+            ConversationKind::Registry => kinds.push(Kind::Entry),
             ConversationKind::User => kinds.extend([
                 Kind::Inbox,
                 Kind::Activity,
                 Kind::Profile,
                 Kind::Block,
                 Kind::Configured,
+                Kind::Entry,
             ]),
         }
         let loaded = load(self, id, &kinds).await?;

@@ -12,6 +12,7 @@ mod recorded;
 mod relocation;
 mod revision;
 mod settings;
+mod table;
 mod user_stream;
 
 use serde::{Deserialize, Serialize};
@@ -30,6 +31,7 @@ pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use revision::{Pinned, Reacted, Revised};
 pub use settings::{JoinPolicy, PostPolicy, Setting, SettingsChanged};
+pub use table::Stored;
 pub use user_stream::{Active, Activity, Joined, Left};
 
 /// One change of one conversation.
@@ -89,6 +91,8 @@ pub enum Event {
     Configured(Configured),
     /// In a directory: what a user is called.
     Listed(Listed),
+    /// In a registry or a user's own stream: a service wrote or deleted an entry.
+    Stored(Stored),
     /// Written by a newer node.
     Unknown(Unknown),
 }
@@ -118,6 +122,7 @@ impl Numbered for Event {
             Self::Blocked(event) => pack_record(121, event, out),
             Self::Configured(event) => pack_record(122, event, out),
             Self::Listed(event) => pack_record(123, event, out),
+            Self::Stored(event) => pack_record(200, event, out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -141,6 +146,7 @@ impl Numbered for Event {
             121 => Self::Blocked(fields.record()?),
             122 => Self::Configured(fields.record()?),
             123 => Self::Listed(fields.record()?),
+            200 => Self::Stored(fields.record()?),
             _ => return Ok(None),
         }))
     }
@@ -180,7 +186,8 @@ impl Event {
             | Self::ProfileChanged(_)
             | Self::Blocked(_)
             | Self::Configured(_)
-            | Self::Listed(_) => false,
+            | Self::Listed(_)
+            | Self::Stored(_) => false,
             Self::Revised(revised) => revised.pins.is_some(),
             Self::Created(_)
             | Self::MembersChanged(_)
@@ -216,6 +223,7 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Stored(_)
             | Self::Unknown(_) => None,
         }
     }
@@ -244,6 +252,7 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Stored(_)
             | Self::Unknown(_) => None,
         }
     }
@@ -273,7 +282,7 @@ impl Event {
             Self::ProfileChanged(_) | Self::Configured(_) => Audience::Members,
             // A direct conversation tells the `ver` alone.
             Self::Blocked(_) => Audience::Members,
-            Self::Listed(_) => Audience::Nobody,
+            Self::Listed(_) | Self::Stored(_) => Audience::Nobody,
             // Only a newer node could tell them.
             Self::Unknown(_) => Audience::Nobody,
         }
@@ -298,6 +307,7 @@ impl Event {
             | Self::Blocked(_)
             | Self::Configured(_)
             | Self::Listed(_)
+            | Self::Stored(_)
             | Self::Unknown(_) => false,
         }
     }

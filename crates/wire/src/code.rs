@@ -57,6 +57,8 @@ pub enum ErrorCode {
     Overloaded,
     /// A defect on our side.
     Internal,
+    /// This deployment is not set up for it.
+    Unsupported,
 }
 
 /// In binary forms a code goes by its name: one that a newer node invented is read as
@@ -78,7 +80,7 @@ pub(crate) mod by_name {
 }
 
 impl ErrorCode {
-    const ALL: [Self; 24] = [
+    const ALL: [Self; 25] = [
         Self::BadFrame,
         Self::UnknownType,
         Self::TooLarge,
@@ -103,6 +105,7 @@ impl ErrorCode {
         Self::Draining,
         Self::Overloaded,
         Self::Internal,
+        Self::Unsupported,
     ];
 
     /// The code as it stands in the protocol.
@@ -133,6 +136,7 @@ impl ErrorCode {
             Self::Draining => "draining",
             Self::Overloaded => "overloaded",
             Self::Internal => "internal",
+            Self::Unsupported => "unsupported",
         }
     }
 
@@ -140,7 +144,7 @@ impl ErrorCode {
     #[must_use]
     pub fn http_status(self) -> u16 {
         match self {
-            Self::BadFrame | Self::UnknownType | Self::BadRequest => 400,
+            Self::BadFrame | Self::UnknownType | Self::BadRequest | Self::Unsupported => 400,
             Self::Unauthenticated | Self::TokenExpired => 401,
             Self::Forbidden
             | Self::NotAMember

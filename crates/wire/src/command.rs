@@ -15,7 +15,7 @@ pub use answer::{
     Ack, Answer, Delivery, Glimpse, InboxLine, LastMessage, MemberView, MessageNotes, PersonView,
     Private, Reaction, Refusal, View,
 };
-pub use mesh::MeshCommand;
+pub use mesh::{MeshCommand, TableWrite};
 pub use query::{InboxPlace, Query};
 pub use user::{Amendment, UserCommand};
 

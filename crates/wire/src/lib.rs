@@ -30,6 +30,7 @@ pub mod message;
 pub mod person;
 pub mod presence;
 pub mod receipt;
+pub mod service;
 pub mod signal;
 pub mod stream;
 pub mod version;

@@ -8,6 +8,7 @@
 //! | control | [`NodeRequest`] | [`NodeReply`] |
 //! | of presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
 //! | of a replica | [`ToReplica`]: queries of what its region has | [`FromOwner`]: the reply |
+//! | of a service | [`CallFrame`]: one call | [`CallFrame`]: its reply |
 //!
 //! Every stream begins with a [`StreamHeader`]; the first stream of a link carries [`Notice`]s.
 //!
@@ -20,6 +21,7 @@ mod from_owner;
 mod opening;
 mod presence;
 mod replica;
+mod service;
 mod to_owner;
 
 pub use control::{NodeReply, NodeRequest};
@@ -31,6 +33,7 @@ pub use presence::{
     FromPresenceHub, PRESENCE_BLOCKS_PER_FRAME, PRESENCE_USERS_PER_FRAME, ToPresenceHub,
 };
 pub use replica::{AsOf, ToReplica};
+pub use service::CallFrame;
 pub use to_owner::ToOwner;
 
 /// The number of `Unsupported`, in every direction.

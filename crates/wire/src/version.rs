@@ -47,11 +47,13 @@ pub enum Feature {
     Channels,
     /// Nodes report to the consoles of others.
     Reports,
+    /// Services keep tables, and speak for users. An older node cannot read the ids of tables.
+    Services,
 }
 
 impl Feature {
     /// All that this program knows.
-    pub const ALL: [Self; 9] = [
+    pub const ALL: [Self; 10] = [
         Self::Moves,
         Self::Amendments,
         Self::Signals,
@@ -61,6 +63,7 @@ impl Feature {
         Self::Replicas,
         Self::Channels,
         Self::Reports,
+        Self::Services,
     ];
 
     /// Its number on the wire. Numbers are never reused.
@@ -76,6 +79,7 @@ impl Feature {
             Self::Replicas => 150,
             Self::Channels => 160,
             Self::Reports => 190,
+            Self::Services => 200,
         }
     }
 
@@ -92,6 +96,7 @@ impl Feature {
             Self::Replicas => "replicas",
             Self::Channels => "channels",
             Self::Reports => "reports",
+            Self::Services => "services",
         }
     }
 }
@@ -125,6 +130,17 @@ impl Features {
         self.0.contains(&feature.number())
     }
 
+    /// Tells peers that this node answers calls to a [service](crate::service::NAMES).
+    pub fn offer(&mut self, service: &str) {
+        self.0.extend(offer_number(service));
+    }
+
+    /// Whether the node answers calls to this service.
+    #[must_use]
+    pub fn offers(&self, service: &str) -> bool {
+        offer_number(service).is_some_and(|number| self.0.contains(&number))
+    }
+
     /// What both nodes have.
     #[must_use]
     pub fn shared_with(&self, other: &Self) -> Self {
@@ -136,6 +152,12 @@ impl Features {
     pub fn lack(&self, needs: Option<Feature>) -> Option<Feature> {
         needs.filter(|feature| !self.has(*feature))
     }
+}
+
+fn offer_number(service: &str) -> Option<u16> {
+    (1_000..)
+        .zip(crate::service::NAMES)
+        .find_map(|(number, name)| (name == service).then_some(number))
 }
 
 impl FromIterator<Feature> for Features {

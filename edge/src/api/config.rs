@@ -8,12 +8,13 @@ use axum::extract::{FromRequest as _, Request, State};
 use http::header::ORIGIN;
 use http::{HeaderValue, Uri};
 use runtime::clock::unix_ms;
+use shard_client::calls::is_offered;
 use topology::world::PublicClient;
 use wire::client::http::{
     ConfigResponse, DevTokenRequest, DevTokenResponse, EdgeEntry, IssuerEntry,
 };
 use wire::version::Feature;
-use wire::{ErrorCode, TenantId};
+use wire::{ErrorCode, TenantId, service};
 
 use super::extract::{Json, Nothing, Parameters, user_id};
 use super::problem::Refused;
@@ -47,12 +48,17 @@ pub(super) async fn config(
         IssuerEntry { name, issuer, client_id, scopes, resource }
     });
     let features = FEATURES.iter().filter(|(needs, _)| shared.route.mesh.lacking(*needs).is_none());
+    let services = service::NAMES.iter().filter(|name| is_offered(&shared.route.mesh, name));
     Ok(Out(ConfigResponse {
         region: shared.region_name.clone(),
         edges: edges.collect(),
         dev_login: shared.dev_login.is_some(),
         issuers: issuers.collect(),
-        features: features.flat_map(|(_, names)| *names).map(ToString::to_string).collect(),
+        features: features
+            .flat_map(|(_, names)| *names)
+            .chain(services)
+            .map(ToString::to_string)
+            .collect(),
     }))
 }
 

@@ -192,7 +192,7 @@ impl<T> Json<T> {
     }
 }
 
-async fn read(request: Request, pace: Pace) -> Result<Vec<u8>, Refused> {
+pub(super) async fn read(request: Request, pace: Pace) -> Result<Vec<u8>, Refused> {
     let mut chunks = request.into_body().into_data_stream();
     let (mut body, mut len) = (Vec::new(), 0);
     let mut arrival = Arrival::begin();

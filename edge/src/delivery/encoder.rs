@@ -142,6 +142,7 @@ impl EncodedEvent {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => For::Member,
         }
     }
@@ -300,6 +301,7 @@ impl EncodedEvent {
             | Event::Active(_)
             | Event::MovedIn(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => return None,
         })
     }

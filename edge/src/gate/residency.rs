@@ -9,7 +9,7 @@ use crate::shared::Shared;
 
 /// # Errors
 /// `wrong_zone`, with the edges that may.
-pub(super) fn check(shared: &Shared, endpoint: Endpoint, tenant: &TenantId) -> Result<(), Refused> {
+pub(crate) fn check(shared: &Shared, endpoint: Endpoint, tenant: &TenantId) -> Result<(), Refused> {
     let Some(zone) = shared.world.zone_of(tenant) else {
         return Err(Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };

@@ -128,6 +128,7 @@ pub(super) fn shown_ver(answer: &Answer) -> Option<u64> {
         | Answer::Blocked { .. }
         | Answer::Configured(_)
         | Answer::People(_)
+        | Answer::Entries { .. }
         | Answer::Unknown(_) => None,
     }
 }

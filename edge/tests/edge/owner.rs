@@ -412,6 +412,7 @@ impl Homes {
             | Query::Thread { .. }
             | Query::Person { .. }
             | Query::People { .. }
+            | Query::Entries { .. }
             | Query::Unknown(_) => {
                 return Err(Refusal::new(wire::ErrorCode::UnknownType, "not known here"));
             }

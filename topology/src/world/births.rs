@@ -56,6 +56,12 @@ impl World {
         self.derived(ConversationKind::People, tenant, key)
     }
 
+    /// The id of a tenant's table. None when the tenant is unknown.
+    #[must_use]
+    pub fn table_id(&self, tenant: &TenantId, table: &str) -> Option<ConversationId> {
+        self.derived(ConversationKind::Registry, tenant, ConversationId::table_key(tenant, table))
+    }
+
     fn derived(
         &self,
         kind: ConversationKind,

@@ -1,8 +1,9 @@
 //! What the sequencer loads of a conversation, row by row.
 
 use super::{
-    ActivityRow, BlockRow, ConfiguredRow, FactsRow, HeadRow, HomeRow, InboxRow, InviteRow, Kind,
-    LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, Projection, RoleRow, SettingRow,
+    ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
+    InviteRow, Kind, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, Projection,
+    RoleRow, SettingRow,
 };
 use crate::sequencer::LoadedConversation;
 
@@ -27,6 +28,7 @@ impl LoadedConversation {
             Kind::Block => self.blocks.push(BlockRow::read(value)?),
             Kind::Configured => self.configured.push(ConfiguredRow::read(value)?),
             Kind::Listed => self.listed.push(ListedRow::read(value)?),
+            Kind::Entry => self.entries.push(EntryRow::read(value)?),
             Kind::Message
             | Kind::Change
             | Kind::Dedupe

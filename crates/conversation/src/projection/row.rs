@@ -88,10 +88,11 @@ pub enum Kind {
     Block = 121,
     Configured = 122,
     Listed = 123,
+    Entry = 124,
 }
 
 impl Kind {
-    pub const ALL: [Self; 26] = [
+    pub const ALL: [Self; 27] = [
         Self::Facts,
         Self::Head,
         Self::LastMessage,
@@ -118,6 +119,7 @@ impl Kind {
         Self::Block,
         Self::Configured,
         Self::Listed,
+        Self::Entry,
     ];
 
     #[must_use]
@@ -158,7 +160,8 @@ impl Kind {
             | Self::Invite
             | Self::Block
             | Self::Configured
-            | Self::Listed => false,
+            | Self::Listed
+            | Self::Entry => false,
         }
     }
 
@@ -191,7 +194,8 @@ impl Kind {
             | Self::Invite
             | Self::Block
             | Self::Configured
-            | Self::Listed => false,
+            | Self::Listed
+            | Self::Entry => false,
         }
     }
 }
@@ -273,6 +277,8 @@ pub enum ClusteringKey {
     Device(UserId, u8),
     /// A member of a channel, after the number of their segment.
     InSegment(u8, UserId),
+    /// The key of a table's entry.
+    Name(SmolStr),
 }
 
 impl ClusteringKey {
@@ -302,6 +308,7 @@ impl ClusteringKey {
             Self::Number(n) => n.to_be_bytes().to_vec(),
             Self::User(user) => user.as_str().as_bytes().to_vec(),
             Self::Conversation(id) => id.to_bytes().to_vec(),
+            Self::Name(name) => name.as_bytes().to_vec(),
             Self::Send(id) => id.as_str().as_bytes().to_vec(),
             Self::Pair(first, second) => [first.to_be_bytes(), second.to_be_bytes()].concat(),
             Self::Reaction(seq, emoji) => [&seq.to_be_bytes(), emoji.as_bytes()].concat(),

@@ -2,7 +2,7 @@ use std::fmt::Write as _;
 
 use wire::change::{
     Active, Blocked, Configured, Home, InvitesChanged, Joined, Left, Listed, MovedIn, MovedOut,
-    Pinned, PostPolicy, ProfileChanged, Setting, Since, Tenure,
+    Pinned, PostPolicy, ProfileChanged, Setting, Since, Stored, Tenure,
 };
 use wire::codec::Unknown;
 use wire::command::Draft;
@@ -140,6 +140,8 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let wishes = ConversationSettings { pinned: true, ..ConversationSettings::default() };
     let configured = Configured { conversation, settings: wishes, since };
     let listed = Listed { letter: 'a', user: user("ann"), display_name: "Ann".into(), since };
+    let (tenant, value) = (created.tenant.clone(), Some("1".into()));
+    let stored = Stored { tenant, table: "t".into(), key: "k".into(), value, etag: 7, since };
     let (group, stream) = (ConversationKind::Group, ConversationKind::User);
     let receipt = |device: Option<&str>| Receipt {
         conversation,
@@ -172,6 +174,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         ("blocked", frame(stream, vec![Event::Blocked(blocked)])),
         ("configured", frame(stream, vec![Event::Configured(configured)])),
         ("listed", frame(ConversationKind::People, vec![Event::Listed(listed)])),
+        ("stored", frame(ConversationKind::Registry, vec![Event::Stored(stored)])),
     ]
 }
 

@@ -120,6 +120,7 @@ impl Conversation {
             MeshCommand::NoteListed { letter, display_name, since } => {
                 self.decide_listed(moment, actor, (letter, display_name), since)
             }
+            MeshCommand::Write(write) => self.decide_write(moment, actor, write),
             MeshCommand::Move { to } => self.decide_move(moment, to),
             MeshCommand::AcceptTransfer { n, .. } => Ok(self.decide_take_in(n)),
         }

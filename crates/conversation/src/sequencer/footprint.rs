@@ -21,6 +21,7 @@ impl Conversation {
             + self.directory.len() * LISTED_BYTES
             + self.inbox.configured_count() * CONFIGURED_BYTES
             + self.location.tenures.len() * TENURE_BYTES
+            + self.table.estimated_bytes()
             + self.dedupe.estimated_bytes()
             + self.targets.estimated_bytes()
             + self.receipts.estimated_bytes()

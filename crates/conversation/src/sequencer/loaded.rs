@@ -9,8 +9,8 @@ use wire::{ConversationId, Position, UserId};
 use super::Member;
 use crate::moving::Location;
 use crate::projection::{
-    ActivityRow, BlockRow, ConfiguredRow, FactsRow, HeadRow, HomeRow, InboxRow, InviteRow,
-    LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, RoleRow, SettingRow,
+    ActivityRow, BlockRow, ConfiguredRow, EntryRow, FactsRow, HeadRow, HomeRow, InboxRow,
+    InviteRow, LastMessageRow, ListedRow, MemberRow, PinsRow, ProfileRow, RoleRow, SettingRow,
 };
 use crate::shard::Starts;
 
@@ -43,6 +43,8 @@ pub struct LoadedConversation {
     pub configured: Vec<ConfiguredRow>,
     /// For a directory: the people in it.
     pub listed: Vec<ListedRow>,
+    /// For a registry, and for a user stream.
+    pub entries: Vec<EntryRow>,
 }
 
 impl LoadedConversation {
@@ -88,7 +90,7 @@ impl LoadedConversation {
         let wishes = blocks.chain(self.configured.iter().map(|row| row.at));
         let wishes = wishes.chain(self.listed.iter().map(|row| row.at));
         let all = one.into_iter().flatten().chain(members).chain(notes);
-        let all = all.chain(settings).chain(wishes);
+        let all = all.chain(settings).chain(wishes).chain(self.entries.iter().map(|row| row.at));
         all_count(all, &location, starts)
     }
 }

@@ -49,6 +49,7 @@ impl Conversation {
             | Event::Blocked(_)
             | Event::Configured(_)
             | Event::Listed(_)
+            | Event::Stored(_)
             | Event::Unknown(_) => return None,
         };
         self.lacks_message(seq, user)
@@ -114,6 +115,8 @@ impl Conversation {
                 let known = self.directory.since(&listed.user);
                 (known < Some(listed.since)).then(|| stranded.event.clone())?
             }
+            Event::Stored(stored) => (self.table.since(&stored.key) < Some(stored.since))
+                .then(|| stranded.event.clone())?,
             // It moved on the fork that was lost: here it is where it was.
             Event::MovedOut(_) | Event::MovedIn(_) => return None,
             // Of a newer node: only that node knows what it would mean here.

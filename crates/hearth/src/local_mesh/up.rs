@@ -34,6 +34,7 @@ use crate::assembly::{Node, panic_trouble};
 use crate::limits::UpLimits;
 use crate::local_mesh::discovery::{DataDir, LocalMesh, LocalRegion, LocalTenant, Ready};
 use crate::out;
+use crate::services::Services;
 
 /// How long the shards may take to find their owners at the start.
 const SERVING_WAIT: Duration = Duration::from_secs(60);
@@ -72,6 +73,13 @@ pub(crate) struct Options {
     /// in this process. Once for each zone; no two share a server
     #[arg(long, value_name = "ZONE=HOST:PORT", value_parser = zone_and_server)]
     redis: Vec<(String, String)>,
+    /// Settings of push, search, media, hooks and moderation (docs/services.md). Each runs with its
+    /// defaults where the file is silent
+    #[arg(long, value_name = "FILE")]
+    services: Option<PathBuf>,
+    /// Run none of these services
+    #[arg(long, conflicts_with = "services")]
+    no_services: bool,
     /// Print one JSON line when ready, and nothing else on stdout
     #[arg(long)]
     json: bool,
@@ -104,7 +112,10 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     let ports = control.block_on(data.ports(&world))?;
     let limits = options.limits.as_deref().map(UpLimits::read).transpose()?.unwrap_or_default();
     let Options { wan, tls, accept_loss, redis, .. } = &options;
-    let how = How { limits, world_dir: &world_dir, wan: *wan, tls: *tls, accept_loss, redis };
+    let services = Services::read(options.services.as_deref())?;
+    let services = if options.no_services { services } else { services.with_defaults() };
+    let how =
+        How { limits, services, world_dir: &world_dir, wan: *wan, tls: *tls, accept_loss, redis };
     let (material, report) = Material::gather(&data, world, ports, &how)?;
     say_what_was_found(&report);
     let mesh = Arc::new(LocalWorld::new(material));

@@ -132,6 +132,14 @@ node::section! {
 }
 
 node::section! {
+    /// Push, search, media, hooks and moderation.
+    pub(crate) struct ServicesSection {
+        /// The services that this node runs, a section each (docs/services.md). Left out: none.
+        file: Option<PathBuf> = may(r#""services.toml""#),
+    }
+}
+
+node::section! {
     /// Clients.
     pub(crate) struct EdgeSection {
         /// Where they come in (TCP): the url of this node's entry in nodes.toml leads here.
@@ -229,6 +237,7 @@ impl Common {
 pub(crate) struct CoreConfig {
     pub(crate) common: Common,
     pub(crate) store: StoreSection,
+    pub(crate) services: ServicesSection,
     pub(crate) limits: CoreLimits,
 }
 
@@ -240,8 +249,8 @@ impl CoreConfig {
     pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
         config::read(path, |file| {
             let (common, store) = (Common::read(path, file), file.section("store"));
-            let limits = file.section("limits");
-            let mut store: StoreSection = store?;
+            let (limits, services) = (file.section("limits"), file.section("services"));
+            let (mut store, mut services): (StoreSection, ServicesSection) = (store?, services?);
             let (needs, add) = ("stand together or not at all", "add the one that is missing");
             for (stands, what) in [
                 (store.user.is_some() == store.password_file.is_some(), "user and password_file"),
@@ -261,11 +270,12 @@ impl CoreConfig {
                 &mut store.tls_ca,
                 &mut store.tls_cert,
                 &mut store.tls_key,
+                &mut services.file,
             ];
             for relative in files.into_iter().flatten() {
                 *relative = beside(path, relative);
             }
-            Some(Self { common: common?, store, limits: limits? })
+            Some(Self { common: common?, store, services, limits: limits? })
         })
     }
 }
@@ -374,7 +384,11 @@ impl Role {
 #[must_use]
 pub(crate) fn core_example() -> String {
     let head = "A core: sequences, persists, feeds.  hearth core --config core.toml";
-    let own = [Shape::of::<StoreSection>("[store]"), Shape::of::<CoreLimits>("[limits]")];
+    let own = [
+        Shape::of::<StoreSection>("[store]"),
+        Shape::of::<ServicesSection>("[services]"),
+        Shape::of::<CoreLimits>("[limits]"),
+    ];
     example(head, &[&common_shapes()[..], &own].concat())
 }
 

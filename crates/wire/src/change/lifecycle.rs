@@ -29,9 +29,10 @@ impl Created {
     pub fn creator_role(kind: ConversationKind) -> Role {
         match kind {
             ConversationKind::Group | ConversationKind::Channel => Role::Owner,
-            ConversationKind::Direct | ConversationKind::User | ConversationKind::People => {
-                Role::Member
-            }
+            ConversationKind::Direct
+            | ConversationKind::User
+            | ConversationKind::People
+            | ConversationKind::Registry => Role::Member,
         }
     }
 }

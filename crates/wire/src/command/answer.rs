@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Home, Recorded, Role, Setting, Since};
+use crate::change::{Home, Recorded, Role, Setting, Since, Stored};
 use crate::code::ErrorCode;
 use crate::codec::{self, CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
@@ -281,6 +281,13 @@ pub enum Answer {
     Configured(ConversationSettings),
     /// To [`Query::People`](super::Query::People), in the order of what they are found by.
     People(Vec<UserId>),
+    /// To [`Query::Entries`](super::Query::Entries).
+    Entries {
+        /// Without deleted ones.
+        entries: Vec<Stored>,
+        /// More follow after the last one.
+        has_more: bool,
+    },
     /// From a newer owner.
     Unknown(Unknown),
 }
@@ -309,6 +316,7 @@ impl Numbered for Answer {
             Self::Blocked { since } => pack(121, since, out),
             Self::Configured(settings) => pack(122, settings, out),
             Self::People(users) => pack(123, users, out),
+            Self::Entries { entries, has_more } => pack(200, &(entries, has_more), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -356,6 +364,10 @@ impl Numbered for Answer {
             121 => Self::Blocked { since: fields.fields()? },
             122 => Self::Configured(fields.fields()?),
             123 => Self::People(fields.fields()?),
+            200 => {
+                let (entries, has_more) = fields.fields()?;
+                Self::Entries { entries, has_more }
+            }
             _ => return Ok(None),
         }))
     }

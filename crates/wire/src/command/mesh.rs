@@ -1,9 +1,11 @@
 //! What only a core may ask of a conversation.
 
+use bytes::Bytes;
+use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
 use crate::change::{Activity, Since};
-use crate::codec::{CodecError, Head, Reader, pack};
+use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ConversationId, ShardId, UserId};
 
 /// What cores change for each other.
@@ -53,6 +55,8 @@ pub enum MeshCommand {
         /// As above.
         since: Since,
     },
+    /// To a registry, or to the actor's own stream: writes or deletes an entry.
+    Write(TableWrite),
     /// Moves the conversation to this shard, of the same zone and durability class.
     Move {
         /// Which shard.
@@ -69,6 +73,24 @@ pub enum MeshCommand {
     },
 }
 
+/// See [`MeshCommand::Write`] and [`Stored`](crate::change::Stored).
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(remote = "Self")]
+pub struct TableWrite {
+    /// Empty in a user's own stream.
+    pub table: SmolStr,
+    /// Of the entry.
+    pub key: SmolStr,
+    /// None deletes the entry.
+    pub value: Option<Bytes>,
+    /// Random, and not 0. The owner recognises a retry by it.
+    pub etag: u64,
+    /// The etag that the entry must have, or 0 if it must be absent. Otherwise: `conflict`.
+    pub if_match: Option<u64>,
+}
+
+crate::record!(TableWrite);
+
 impl MeshCommand {
     pub(super) fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
@@ -81,6 +103,7 @@ impl MeshCommand {
             Self::NoteListed { letter, display_name, since } => {
                 pack(126, &(letter, display_name, since), out)
             }
+            Self::Write(write) => pack_record(200, write, out),
             Self::Move { to } => pack(66, to, out),
             Self::AcceptTransfer { n, ver, from } => pack(67, &(n, ver, from), out),
         }
@@ -110,6 +133,7 @@ impl MeshCommand {
                 let (letter, display_name, since) = fields.fields()?;
                 Self::NoteListed { letter, display_name, since }
             }
+            200 => Self::Write(fields.record()?),
             _ => return Ok(None),
         }))
     }

@@ -79,6 +79,15 @@ pub enum Query {
         /// At most so many.
         limit: u16,
     },
+    /// A page of a table, in the order of keys. No edge may ask it.
+    Entries {
+        /// All keys begin so.
+        prefix: SmolStr,
+        /// Exclusive.
+        after: Option<SmolStr>,
+        /// At most so many.
+        limit: u16,
+    },
     /// Asked by a newer node: its owner refuses it with `unknown_type`.
     Unknown(Unknown),
 }
@@ -119,6 +128,7 @@ impl Numbered for Query {
             }
             Self::Person { user } => pack(120, user, out),
             Self::People { begins, limit } => pack(121, &(begins, limit), out),
+            Self::Entries { prefix, after, limit } => pack(200, &(prefix, after, limit), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -153,6 +163,10 @@ impl Numbered for Query {
             121 => {
                 let (begins, limit) = fields.fields()?;
                 Self::People { begins, limit }
+            }
+            200 => {
+                let (prefix, after, limit) = fields.fields()?;
+                Self::Entries { prefix, after, limit }
             }
             _ => return Ok(None),
         }))

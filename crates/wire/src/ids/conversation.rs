@@ -23,6 +23,8 @@ pub enum ConversationKind {
     People,
     /// A group for many readers, who do not see each other.
     Channel,
+    /// A table of a service. Nobody is in it, and no client sees it.
+    Registry,
 }
 
 impl ConversationKind {
@@ -31,8 +33,14 @@ impl ConversationKind {
     pub fn has_roles(self) -> bool {
         match self {
             Self::Group | Self::Channel => true,
-            Self::Direct | Self::User | Self::People => false,
+            Self::Direct | Self::User | Self::People | Self::Registry => false,
         }
+    }
+
+    /// Whether users write messages in it.
+    #[must_use]
+    pub fn is_chat(self) -> bool {
+        self.has_roles() || self == Self::Direct
     }
 }
 
@@ -71,6 +79,12 @@ impl ConversationId {
         derive(&["directory", tenant.as_str(), letter.encode_utf8(&mut [0; 4])])
     }
 
+    /// The 16 bytes that name a tenant's table.
+    #[must_use]
+    pub fn table_key(tenant: &TenantId, table: &str) -> [u8; 16] {
+        derive(&["table", tenant.as_str(), table])
+    }
+
     /// The binary form: 23 bytes, version and kind and class first. Also the key in stores.
     #[must_use]
     pub fn to_bytes(self) -> [u8; CONVERSATION_BYTES] {
@@ -80,6 +94,7 @@ impl ConversationId {
             ConversationKind::User => 2,
             ConversationKind::People => 3,
             ConversationKind::Channel => 4,
+            ConversationKind::Registry => 5,
         };
         let class = match self.shard.durability {
             Durability::Region => 0u8,
@@ -109,6 +124,7 @@ impl ConversationId {
             1 => ConversationKind::Direct,
             2 => ConversationKind::User,
             3 => ConversationKind::People,
+            5 => ConversationKind::Registry,
             4 => ConversationKind::Channel,
             _ => return Err(err("unknown kind")),
         };

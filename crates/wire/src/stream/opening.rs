@@ -59,6 +59,8 @@ pub enum Purpose {
     },
     /// For the console: one question and one answer, in JSON, about how a node stands.
     Report,
+    /// One call to a service.
+    Service,
     /// A purpose of a newer node: the mesh refuses the channel.
     Unknown(Unknown),
 }
@@ -155,6 +157,7 @@ impl Numbered for Purpose {
             Self::Replica => pack(150, &(), out),
             Self::Feed { shard, owner } => pack(180, &(shard, owner), out),
             Self::Report => pack(190, &(), out),
+            Self::Service => pack(200, &(), out),
             Self::Unknown(unknown) => unknown.pack(out),
         }
     }
@@ -166,6 +169,7 @@ impl Numbered for Purpose {
             140 => Self::Presence,
             150 => Self::Replica,
             190 => Self::Report,
+            200 => Self::Service,
             180 => {
                 let (shard, owner) = fields.fields()?;
                 Self::Feed { shard, owner }

@@ -38,6 +38,7 @@ impl MeshCommand {
             // An older owner refuses it, and its inboxes are in another order.
             Self::NoteActive { .. } => None,
             Self::NoteBlocked { .. } | Self::NoteListed { .. } => Some(Feature::People),
+            Self::Write(_) => Some(Feature::Services),
             Self::Move { .. } | Self::AcceptTransfer { .. } => Some(Feature::Moves),
         }
     }
@@ -69,6 +70,7 @@ impl Query {
             | Self::ConversationCount
             | Self::Receipts { .. }
             | Self::Unknown(_) => None,
+            Self::Entries { .. } => Some(Feature::Services),
             Self::Thread { .. } => Some(Feature::Groups),
             Self::Person { .. } | Self::People { .. } => Some(Feature::People),
         }

@@ -2,7 +2,7 @@
 //! replica a region.
 
 use std::collections::BTreeMap;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use super::certificates::{self, Certificates};
 use super::data::{Data, Ports};
 use crate::limits::UpLimits;
 use crate::local_mesh::discovery::LocalMesh;
+use crate::services::Services;
 use crate::{assembly, authority};
 
 /// Everything that outlives a single node.
@@ -42,6 +43,9 @@ pub(super) struct Material {
     redis: BTreeMap<ZoneId, RedisOptions>,
     wan: bool,
     pub(super) limits: UpLimits,
+    services: Services,
+    /// Absolute.
+    data_dir: PathBuf,
 }
 
 /// How the mesh was asked for.
@@ -55,6 +59,7 @@ pub(super) struct How<'a> {
     /// Regions that may start although acknowledged records in them are destroyed.
     pub(super) accept_loss: &'a [String],
     pub(super) limits: UpLimits,
+    pub(super) services: Services,
     /// Zones whose soft state is in a Redis, and where that is.
     pub(super) redis: &'a [(String, String)],
 }
@@ -109,8 +114,18 @@ impl Material {
             redis,
             wan,
             limits,
+            services: how.services.clone(),
+            data_dir: std::path::absolute(data.dir())?,
         };
         Ok((material, found))
+    }
+
+    /// The services of a core. Their files rest in the folder of its region.
+    pub(super) fn services(&self, core: &NodeId) -> Services {
+        let first =
+            self.identities.keys().find(|it| (it.region, it.role) == (core.region, core.role));
+        let dir = self.data_dir.join(self.world.region_name(core.region)).join("services");
+        self.services.of_local_core(dir, first == Some(core))
     }
 
     /// The sockets of a region's nodes, under the weather of the world.

@@ -133,6 +133,7 @@ fn plan(material: &Arc<Material>, id: &NodeId) -> anyhow::Result<Plan> {
         NodeRole::Core => PartPlan::Core(CorePlan {
             store: material.store.store(id.region),
             limits: material.limits.core.clone(),
+            services: material.services(id),
         }),
         NodeRole::Edge => {
             let lookup = Arc::clone(material);

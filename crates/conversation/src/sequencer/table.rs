@@ -1,0 +1,125 @@
+//! Tables: the durable state of services, in a registry or in a user's own stream. Entries are
+//! changes like any other, so they rest, fail over and are salvaged as messages do.
+
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+use smol_str::SmolStr;
+use wire::change::{Event, Since, Stored};
+use wire::command::{Actor, Answer, Refusal, TableWrite};
+use wire::{ConversationKind, ErrorCode};
+
+use super::{Conversation, Decision, Outcome};
+use crate::moving::DecisionContext;
+
+const KEY_BYTES_MAX: usize = 256;
+const VALUE_BYTES_MAX: usize = 128 * 1024;
+/// Deleted keys count: their tombstones stay.
+const KEYS_MAX: usize = 16_384;
+const TABLE_BYTES_MAX: usize = 16 * 1024 * 1024;
+/// A page ends with the entry that passes this.
+const PAGE_BYTES: usize = 256 * 1024;
+/// An upper estimate of an entry without its value.
+const ENTRY_BYTES: usize = 512;
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Table {
+    entries: BTreeMap<SmolStr, Stored>,
+    value_bytes: usize,
+}
+
+impl Table {
+    pub(super) fn load(entries: impl Iterator<Item = Stored>) -> Self {
+        let mut table = Self::default();
+        entries.for_each(|stored| table.apply(stored));
+        table
+    }
+
+    pub(super) fn apply(&mut self, stored: Stored) {
+        self.value_bytes += value_bytes(&stored);
+        let replaced = self.entries.insert(stored.key.clone(), stored);
+        self.value_bytes -= replaced.as_ref().map_or(0, value_bytes);
+    }
+
+    pub(super) fn since(&self, key: &str) -> Option<Since> {
+        self.entries.get(key).map(|stored| stored.since)
+    }
+
+    pub(super) fn estimated_bytes(&self) -> usize {
+        self.value_bytes + self.entries.len() * ENTRY_BYTES
+    }
+
+    /// Whether the write changes the table.
+    fn admit(&self, write: &TableWrite) -> Result<bool, Refusal> {
+        let bytes = write.value.as_ref().map_or(0, |value| value.len());
+        if !(1..=KEY_BYTES_MAX).contains(&write.key.len()) || bytes > VALUE_BYTES_MAX {
+            return Err(Refusal::new(ErrorCode::TooLarge, "the entry or its key is too large"));
+        }
+        let known = self.entries.get(&write.key);
+        if known.is_some_and(|known| known.etag == write.etag) {
+            return Ok(false);
+        }
+        let present = known.filter(|known| known.value.is_some());
+        if write.if_match.is_some_and(|etag| etag != present.map_or(0, |present| present.etag)) {
+            return Err(Refusal::new(ErrorCode::Conflict, "the entry has changed meanwhile"));
+        }
+        if write.value.is_none() {
+            return Ok(present.is_some());
+        }
+        if (known.is_none() && self.entries.len() >= KEYS_MAX)
+            || self.value_bytes - known.map_or(0, value_bytes) + bytes > TABLE_BYTES_MAX
+        {
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, "the table is full"));
+        }
+        Ok(true)
+    }
+}
+
+fn value_bytes(stored: &Stored) -> usize {
+    stored.value.as_ref().map_or(0, |value| value.len())
+}
+
+impl Conversation {
+    /// The gate has checked that this conversation is the table that the write names.
+    pub(super) fn decide_write(
+        &self,
+        moment: DecisionContext<'_>,
+        actor: &Actor,
+        write: TableWrite,
+    ) -> Result<Decision, Refusal> {
+        if !self.table.admit(&write)? {
+            return Ok(Decision::Already(Outcome::Noted));
+        }
+        let TableWrite { table, key, value, etag, .. } = write;
+        let tenant = actor.tenant.clone();
+        let event = |since| Event::Stored(Stored { tenant, table, key, value, etag, since });
+        if self.id.kind == ConversationKind::Registry {
+            let since = Since { epoch: self.visible_epoch(moment), ver: self.head_ver + 1 };
+            return Ok(self.commit(moment, event(since)));
+        }
+        self.check_own_stream(actor)?;
+        Ok(self.commit_own(moment, actor, event))
+    }
+
+    /// Answers [`Query::Entries`](wire::command::Query::Entries).
+    #[must_use]
+    pub fn entries(&self, prefix: &str, after: Option<&str>, limit: u16) -> Answer {
+        let from =
+            after.filter(|after| *after >= prefix).map_or(Bound::Included(prefix), Bound::Excluded);
+        let mut rest = self
+            .table
+            .entries
+            .range::<str, _>((from, Bound::Unbounded))
+            .take_while(|(key, _)| key.starts_with(prefix))
+            .filter_map(|(_, stored)| stored.value.is_some().then_some(stored));
+        let (mut entries, mut bytes) = (Vec::new(), 0);
+        while entries.len() < limit.into()
+            && bytes < PAGE_BYTES
+            && let Some(stored) = rest.next()
+        {
+            bytes += ENTRY_BYTES + value_bytes(stored);
+            entries.push(stored.clone());
+        }
+        Answer::Entries { entries, has_more: rest.next().is_some() }
+    }
+}

@@ -1,0 +1,121 @@
+//! `services.toml`, and the services that it starts in a node. Only this file knows them all.
+
+use std::collections::HashMap;
+use std::net::{IpAddr, Ipv6Addr};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, anyhow};
+use core_region::Consumers;
+use futures_util::FutureExt as _;
+use futures_util::future::LocalBoxFuture;
+use mesh::Mesh;
+use net::Net;
+use serde::Deserialize;
+use service::{Egress, Service, Site, SiteOptions, StartError};
+use store::Store;
+use topology::World;
+use wire::version::Features;
+
+/// A node runs the services whose sections stand in the file.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub(crate) struct Services {
+    /// Where they keep files. Left out: `services` beside the file.
+    dir: Option<PathBuf>,
+    pub(crate) egress: service::egress::Config,
+    push: Option<push::Config>,
+    search: Option<search::Config>,
+    media: Option<media::Config>,
+    hooks: Option<hooks::Config>,
+    moderation: Option<moderation::Config>,
+    #[serde(skip)]
+    pub(crate) config_dir: PathBuf,
+}
+
+type Start = Box<dyn FnOnce(Site) -> LocalBoxFuture<'static, Result<Service, StartError>>>;
+
+impl Services {
+    /// Without a file: no service.
+    ///
+    /// # Errors
+    /// When it cannot be read, with the line.
+    pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Self> {
+        let Some(path) = path else { return Ok(Self::default()) };
+        let text = std::fs::read_to_string(path)
+            .with_context(|| format!("cannot read {}", path.display()))?;
+        let services: Self = toml::from_str(&text).map_err(|error| {
+            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
+            anyhow!("{}:{}: {}", path.display(), before.split('\n').count(), error.message())
+        })?;
+        Ok(Self { config_dir: path.parent().unwrap_or(path).to_owned(), ..services })
+    }
+
+    /// For `hearth up`: every service runs, and users' URLs may lead to this machine.
+    pub(crate) fn with_defaults(mut self) -> Self {
+        let loopback =
+            ["127.0.0.0/8".parse().expect("a network"), IpAddr::from(Ipv6Addr::LOCALHOST).into()];
+        self.egress.allow.get_or_insert(loopback.into());
+        self.push.get_or_insert_default();
+        self.search.get_or_insert_default();
+        self.media.get_or_insert_default();
+        self.hooks.get_or_insert_default();
+        self.moderation.get_or_insert_default();
+        self
+    }
+
+    /// For a core of `hearth up`. A region needs one search index, and its first core keeps it.
+    pub(crate) fn of_local_core(&self, dir: PathBuf, is_first: bool) -> Self {
+        Self { dir: Some(dir), search: self.search.clone().filter(|_| is_first), ..self.clone() }
+    }
+
+    /// Tells other nodes which services they find here.
+    pub(crate) fn offer(&self, features: &mut Features) {
+        self.enabled().for_each(|(name, _)| features.offer(name));
+    }
+
+    /// Starts them and answers their calls. The caller runs their consumers, and stops the site's tasks.
+    ///
+    /// # Errors
+    /// When a section is wrong.
+    pub(crate) async fn start(
+        self,
+        world: Arc<World>,
+        mesh: Mesh,
+        store: Arc<dyn Store>,
+        net: Arc<dyn Net>,
+    ) -> anyhow::Result<(Site, Consumers)> {
+        let config_dir = self.config_dir.clone();
+        let egress = Egress::new(self.egress.clone(), &config_dir, &world, net.clone())
+            .context("[egress]")?;
+        let dir = config_dir.join(self.dir.as_deref().unwrap_or(Path::new("services")));
+        let site = Site::new(SiteOptions { world, mesh, store, net, egress, dir, config_dir });
+        let (mut consumers, mut handlers) = (Consumers::new(), HashMap::new());
+        for (name, start) in self.enabled() {
+            let service = start(site.clone()).await.with_context(|| format!("[{name}]"))?;
+            consumers = consumers.and(service.consumers);
+            handlers.extend(service.handler.map(|handler| (name, handler)));
+        }
+        service::server::start(&site, handlers);
+        Ok((site, consumers))
+    }
+
+    fn enabled(&self) -> impl Iterator<Item = (&'static str, Start)> {
+        let all = [
+            ("push", bind(self.push.clone(), push::start)),
+            ("search", bind(self.search.clone(), search::start)),
+            ("media", bind(self.media.clone(), media::start)),
+            ("hooks", bind(self.hooks.clone(), hooks::start)),
+            ("moderation", bind(self.moderation.clone(), moderation::start)),
+        ];
+        all.into_iter().filter_map(|(name, start)| Some((name, start?)))
+    }
+}
+
+fn bind<C: 'static, F>(config: Option<C>, start: fn(Site, C) -> F) -> Option<Start>
+where
+    F: Future<Output = Result<Service, StartError>> + 'static,
+{
+    let config = config?;
+    Some(Box::new(move |site| start(site, config).boxed_local()))
+}

@@ -1,0 +1,112 @@
+//! Resolves a name once, checks every address, and connects to one of these. A second lookup could
+//! give another address (DNS rebinding).
+
+use std::error::Error;
+use std::io;
+use std::net::SocketAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+use http::Uri;
+use hyper::rt::{Read, ReadBufCursor, Write};
+use hyper_util::client::legacy::connect::{Connected, Connection};
+use hyper_util::rt::TokioIo;
+use ipnet::IpNet;
+use net::Net;
+use tokio::time::timeout;
+use wire::ErrorCode;
+use wire::command::Refusal;
+
+use super::rules;
+
+/// For the lookup, and for each address.
+const STEP_TIMEOUT: Duration = Duration::from_secs(4);
+
+#[derive(Clone)]
+pub(super) struct Connector {
+    pub(super) net: Arc<dyn Net>,
+    /// The private networks that it may reach; none: all.
+    pub(super) allow: Option<Arc<[IpNet]>>,
+}
+
+impl Connector {
+    /// Empty when the name does not resolve.
+    pub(super) async fn resolve(&self, url: &Uri) -> Result<Vec<SocketAddr>, Refusal> {
+        let (host, port) = rules::target(url)?;
+        let found = timeout(STEP_TIMEOUT, self.net.lookup(host, port)).await;
+        let addresses = found.ok().and_then(Result::ok).unwrap_or_default();
+        let has_tls = url.scheme_str() == Some("https");
+        let is_permitted = self.allow.as_ref().is_none_or(|allow| {
+            (has_tls || !addresses.is_empty())
+                && addresses.iter().all(|address| rules::permits(allow, address.ip(), has_tls))
+        });
+        is_permitted.then_some(addresses).ok_or_else(|| {
+            Refusal::new(ErrorCode::BadRequest, "the URL must be https, to a public address")
+        })
+    }
+
+    async fn connect(self, url: Uri) -> Result<Socket, Box<dyn Error + Send + Sync>> {
+        let mut failure = io::Error::other("the host's name does not resolve");
+        for address in self.resolve(&url).await? {
+            match timeout(STEP_TIMEOUT, self.net.connect(address)).await {
+                Ok(Ok(stream)) => return Ok(Socket(TokioIo::new(stream))),
+                Ok(Err(error)) => failure = error,
+                Err(elapsed) => failure = elapsed.into(),
+            }
+        }
+        Err(failure.into())
+    }
+}
+
+impl tower::Service<Uri> for Connector {
+    type Response = Socket;
+    type Error = Box<dyn Error + Send + Sync>;
+    type Future = BoxFuture<'static, Result<Socket, Self::Error>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), Self::Error>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, url: Uri) -> Self::Future {
+        Box::pin(self.clone().connect(url))
+    }
+}
+
+pub(super) struct Socket(TokioIo<net::Stream>);
+
+impl Connection for Socket {
+    fn connected(&self) -> Connected {
+        Connected::new()
+    }
+}
+
+impl Read for Socket {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buffer: ReadBufCursor<'_>,
+    ) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_read(cx, buffer)
+    }
+}
+
+impl Write for Socket {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bytes: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.0).poll_write(cx, bytes)
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.0).poll_shutdown(cx)
+    }
+}

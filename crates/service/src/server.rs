@@ -1,0 +1,157 @@
+//! Accepts calls from the mesh. It refuses what would leave a tenant's zone, and callers who have
+//! too many calls open.
+
+use std::collections::HashMap;
+use std::panic::AssertUnwindSafe;
+use std::sync::{Arc, Mutex, PoisonError};
+
+use bytes::BytesMut;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use mesh::{Channel, Sender};
+use shard_client::calls::{self, Body, CHUNK_BYTES};
+use topology::{Serve, World};
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::stream::CallFrame;
+use wire::{ErrorCode, NodeId, NodeRole, RegionId};
+
+use crate::call::{Call, Handler, Reply};
+use crate::site::Site;
+
+/// Open calls of a node, of a tenant, and of a user. Calls without a user count by their operation.
+/// Full: `overloaded`.
+const OPEN_MAX: [usize; 3] = [512, 256, 64];
+
+/// The body of a call reads it first, then the reply.
+type Receiver = Arc<tokio::sync::Mutex<mesh::Receiver>>;
+
+struct Server {
+    site: Site,
+    handlers: HashMap<&'static str, Arc<dyn Handler>>,
+    open: Mutex<HashMap<String, usize>>,
+}
+
+/// Answers calls until the site's tasks stop.
+pub fn start(site: &Site, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
+    let server = Arc::new(Server { site: site.clone(), handlers, open: Mutex::default() });
+    site.tasks.spawn_until_stop("calls", async move {
+        while let Some(channel) = server.site.mesh.accept_call().await {
+            server.site.tasks.spawn_until_stop("call", server.clone().serve(channel));
+        }
+    });
+}
+
+impl Server {
+    async fn serve(self: Arc<Self>, channel: Channel) {
+        let (mut sender, mut receiver) = channel.split();
+        let Ok(CallFrame::Call(head)) = calls::receive(&mut receiver).await else { return };
+        let receiver = Arc::new(receiver.into());
+        // The caller may be gone.
+        if let Err(refusal) = self.answer(*head, &mut sender, &receiver).await {
+            let _ = calls::send(&mut sender, &CallFrame::Refused(refusal)).await;
+        }
+        let _ = sender.finish().await;
+    }
+
+    async fn answer(
+        &self,
+        head: CallHead,
+        sender: &mut Sender,
+        receiver: &Receiver,
+    ) -> Result<(), Refusal> {
+        check_zone(&self.site.world, self.site.node.region, sender.peer(), &head)?;
+        let handler = self.handlers.get(head.service.as_str());
+        let handler =
+            handler.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such service"))?;
+        let _permit = self.admit(&head)?;
+        let reply = handler.call(Call { head, body: body(receiver.clone()) });
+        let reply = AssertUnwindSafe(reply).catch_unwind().await;
+        let reply =
+            reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service has failed"))?;
+        send_reply(reply?, sender, receiver).await
+    }
+
+    fn admit(&self, head: &CallHead) -> Result<Permit<'_>, Refusal> {
+        let caller = match &head.caller {
+            Some(caller) => format!("{}/user/{}", head.tenant, caller.actor.user),
+            None => format!("{}/{}/{}", head.tenant, head.service, head.operation),
+        };
+        let keys = [String::new(), head.tenant.to_string(), caller];
+        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
+        if keys.iter().zip(OPEN_MAX).any(|(key, max)| open.get(key) >= Some(&max)) {
+            return Err(Refusal::new(ErrorCode::Overloaded, "too many requests at once"));
+        }
+        for key in &keys {
+            *open.entry(key.clone()).or_default() += 1;
+        }
+        Ok(Permit { server: self, keys })
+    }
+}
+
+struct Permit<'a> {
+    server: &'a Server,
+    keys: [String; 3],
+}
+
+impl Drop for Permit<'_> {
+    fn drop(&mut self) {
+        let mut open = self.server.open.lock().unwrap_or_else(PoisonError::into_inner);
+        for key in &self.keys {
+            if let Some((key, count @ 2..)) = open.remove_entry(key) {
+                open.insert(key, count - 1);
+            }
+        }
+    }
+}
+
+fn check_zone(
+    world: &World,
+    here: RegionId,
+    peer: &NodeId,
+    head: &CallHead,
+) -> Result<(), Refusal> {
+    let is_allowed = world.zone_of(&head.tenant).is_some_and(|zone| {
+        let may_ask = if peer.role == NodeRole::Edge {
+            world.edge_serves(peer.region, zone.id) == Serve::Yes
+        } else {
+            zone.regions.contains(&peer.region)
+        };
+        may_ask && zone.regions.contains(&here)
+    });
+    if is_allowed && head.caller.as_ref().is_none_or(|caller| caller.actor.tenant == head.tenant) {
+        return Ok(());
+    }
+    tracing::warn!(target: "hearth::residency", evidence = "refused", tenant = %head.tenant, %peer, "a call from outside the zone was refused");
+    Err(Refusal::new(ErrorCode::ResidencyDenied, "one of the two nodes may not carry this zone"))
+}
+
+fn body(receiver: Receiver) -> Body {
+    let chunks = stream::try_unfold(Some(receiver), |receiver| async {
+        let Some(receiver) = receiver else { return Ok(None) };
+        let (bytes, is_last) = calls::receive_chunk(&mut *receiver.lock().await).await?;
+        Ok(Some((bytes, (!is_last).then_some(receiver))))
+    });
+    chunks.boxed()
+}
+
+async fn send_reply(reply: Reply, sender: &mut Sender, receiver: &Receiver) -> Result<(), Refusal> {
+    let Reply { status, headers, body } = reply;
+    calls::send(sender, &CallFrame::Reply { status, headers }).await?;
+    let (mut body, mut buffer) = (body.fuse(), BytesMut::new());
+    loop {
+        while buffer.len() <= CHUNK_BYTES
+            && let Some(bytes) = body.try_next().await?
+        {
+            buffer.extend_from_slice(&bytes);
+        }
+        let bytes = buffer.split_to(buffer.len().min(CHUNK_BYTES)).freeze();
+        let is_last = buffer.is_empty();
+        calls::send(sender, &CallFrame::Chunk { bytes, is_last }).await?;
+        if is_last {
+            return Ok(());
+        }
+        // Chunks of the request that the handler did not read come first.
+        while calls::receive(&mut *receiver.lock().await).await? != CallFrame::Next {}
+    }
+}

@@ -1,0 +1,180 @@
+//! Calls a service at the nearest node of the tenant's zone that runs it. A call has a channel of its
+//! own. Once it is sent it is never repeated: it may have had its effect.
+
+use std::time::Duration;
+
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
+use mesh::{Channel, Mesh, Receiver, Sender};
+use tokio::time::timeout;
+use topology::World;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::stream::{CallFrame, Purpose};
+use wire::{ErrorCode, NodeId, NodeRole};
+
+/// The longest chunk of a body.
+pub const CHUNK_BYTES: usize = 256 * 1024;
+/// After this the next node is tried.
+const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// The longest wait for one frame.
+const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The body of a call or of a reply. An error ends it before it is complete.
+pub type Body = BoxStream<'static, Result<Bytes, Refusal>>;
+
+/// A body that is in memory.
+pub fn body(bytes: impl Into<Bytes>) -> Body {
+    stream::iter([Ok(bytes.into())]).boxed()
+}
+
+/// Reads a body into memory.
+///
+/// # Errors
+/// `too_large` past `bytes_max`; or the body's own.
+pub async fn read(body: &mut Body, bytes_max: usize) -> Result<Bytes, Refusal> {
+    let mut whole = BytesMut::new();
+    while let Some(chunk) = body.try_next().await? {
+        if whole.len() + chunk.len() > bytes_max {
+            let message = format!("the body is over {bytes_max} bytes");
+            return Err(Refusal::new(ErrorCode::TooLarge, message));
+        }
+        whole.extend_from_slice(&chunk);
+    }
+    Ok(whole.freeze())
+}
+
+/// What a service answers.
+pub struct Response {
+    pub status: u16,
+    pub headers: Vec<(String, String)>,
+    pub body: Body,
+}
+
+/// Whether a living node is known to run the service.
+#[must_use]
+pub fn is_offered(mesh: &Mesh, service: &str) -> bool {
+    let members = mesh.membership().borrow().clone();
+    members.nodes.keys().any(|node| mesh.offers(node, service) == Some(true))
+}
+
+/// Calls a service. Dropped, the call may still have its effect.
+///
+/// # Errors
+/// The service's refusal. `not_found`, at once, when no node runs it. `home_unavailable` when the
+/// outcome is unknown.
+pub async fn call(
+    world: &World,
+    mesh: &Mesh,
+    head: CallHead,
+    mut body: Body,
+) -> Result<Response, Refusal> {
+    let (mut sender, mut receiver) = open(world, mesh, &head).await?.split();
+    send(&mut sender, &CallFrame::Call(Box::new(head))).await?;
+    let first = tokio::select! {
+        biased;
+        // A service may answer before it has read the body.
+        early = next_frame(&mut receiver) => early?,
+        sent = send_body(&mut sender, &mut body) => {
+            sent?;
+            receive(&mut receiver).await?
+        }
+    };
+    let CallFrame::Reply { status, headers } = first else { return Err(unavailable()) };
+    let (bytes, is_last) = receive_chunk(&mut receiver).await?;
+    let rest = stream::try_unfold((!is_last).then_some((sender, receiver)), |open| async {
+        let Some((mut sender, mut receiver)) = open else { return Ok(None) };
+        send(&mut sender, &CallFrame::Next).await?;
+        let (bytes, is_last) = receive_chunk(&mut receiver).await?;
+        Ok(Some((bytes, (!is_last).then_some((sender, receiver)))))
+    });
+    Ok(Response { status, headers, body: self::body(bytes).chain(rest).boxed() })
+}
+
+/// Fails only when the body does: a service that stops reading has a reply on its way.
+async fn send_body(sender: &mut Sender, body: &mut Body) -> Result<(), Refusal> {
+    while let Some(mut rest) = body.try_next().await? {
+        while !rest.is_empty() {
+            let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
+            if send(sender, &CallFrame::Chunk { bytes, is_last: false }).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+    let _ = send(sender, &CallFrame::Chunk { bytes: Bytes::new(), is_last: true }).await;
+    Ok(())
+}
+
+async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Refusal> {
+    let no_service = || {
+        let message =
+            format!("no node of this tenant's zone runs the service \"{}\"", head.service);
+        Refusal::new(ErrorCode::NotFound, message)
+    };
+    let zone = world.zone_of(&head.tenant).filter(|_| is_offered(mesh, &head.service));
+    let mut regions =
+        world.nearest_first(mesh.node().region, &zone.ok_or_else(no_service)?.regions);
+    regions.retain(|region| head.region.is_none_or(|wanted| wanted == *region));
+    if regions.is_empty() {
+        return Err(no_service());
+    }
+    let members = mesh.membership().borrow().clone();
+    let rank = |node: &NodeId| {
+        let distance = regions.iter().position(|region| *region == node.region)?;
+        // A node without a link comes last: a relay may reach it.
+        let offers = mesh.offers(node, &head.service);
+        (node.role != NodeRole::Edge && offers != Some(false))
+            .then_some((offers.is_none(), distance))
+    };
+    let mut nodes: Vec<_> = members.nodes.keys().filter_map(|it| Some((rank(it)?, it))).collect();
+    nodes.sort();
+    for (_, node) in nodes {
+        if let Ok(Ok(channel)) = timeout(OPEN_TIMEOUT, mesh.open(node, Purpose::Service)).await {
+            return Ok(channel);
+        }
+    }
+    Err(unavailable())
+}
+
+/// Sends a frame of a call.
+///
+/// # Errors
+/// `home_unavailable` when the channel is broken or stalled.
+pub async fn send(sender: &mut Sender, frame: &CallFrame) -> Result<(), Refusal> {
+    let sent = timeout(FRAME_TIMEOUT, sender.send(frame.to_bytes())).await;
+    sent.ok().and_then(Result::ok).ok_or_else(unavailable)
+}
+
+/// The next frame of a call. Cancel safe.
+///
+/// # Errors
+/// The peer's refusal; `home_unavailable` when the channel is broken or silent.
+pub async fn receive(receiver: &mut Receiver) -> Result<CallFrame, Refusal> {
+    timeout(FRAME_TIMEOUT, next_frame(receiver)).await.map_err(|_| unavailable())?
+}
+
+/// The next chunk, and whether it is the last. Cancel safe.
+///
+/// # Errors
+/// As [`receive`].
+pub async fn receive_chunk(receiver: &mut Receiver) -> Result<(Bytes, bool), Refusal> {
+    let CallFrame::Chunk { bytes, is_last } = receive(receiver).await? else {
+        return Err(unavailable());
+    };
+    Ok((bytes, is_last))
+}
+
+async fn next_frame(receiver: &mut Receiver) -> Result<CallFrame, Refusal> {
+    loop {
+        let bytes = receiver.recv().await.ok().flatten().ok_or_else(unavailable)?;
+        match CallFrame::from_bytes(&bytes).map_err(|_| unavailable())? {
+            CallFrame::Unknown(unknown) if unknown.is_skippable() => {}
+            CallFrame::Refused(refusal) => return Err(refusal),
+            frame => return Ok(frame),
+        }
+    }
+}
+
+fn unavailable() -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, "the service does not answer; try again")
+}

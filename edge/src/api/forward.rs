@@ -1,0 +1,133 @@
+//! Passes an HTTP request on to a service. The edge checks token, zone, rate and pace; it knows
+//! nothing of what the request means, and keeps nothing of it.
+
+use std::sync::Arc;
+
+use axum::extract::{FromRequestParts as _, Path, Request};
+use axum::handler::Handler;
+use axum::response::{IntoResponse as _, Response};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, StreamExt as _};
+use http::request::Parts;
+use shard_client::calls::{self, Body};
+use wire::ErrorCode;
+use wire::command::Refusal;
+use wire::service::{CallHead, Caller, locate};
+
+use super::extract;
+use super::problem::Refused;
+use crate::gate::pace::{Arrival, Pace};
+use crate::gate::{self, Endpoint};
+use crate::session::frame::internal;
+use crate::shared::Shared;
+
+/// The request headers that a service sees.
+const HEADERS: [&str; 5] =
+    ["content-length", "content-range", "content-type", "idempotency-key", "range"];
+
+/// The longest reply that does not stream.
+const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
+
+/// The handler of a route that a service answers.
+#[derive(Clone, Copy)]
+pub(super) struct Forward {
+    service: &'static str,
+    operation: &'static str,
+    has_token: bool,
+    is_streaming: bool,
+}
+
+pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward {
+    Forward { service, operation, has_token: true, is_streaming: false }
+}
+
+impl Forward {
+    /// The first parameter of the path is a [locator](wire::service::locator), which the service
+    /// checks.
+    pub(super) fn without_token(self) -> Self {
+        Self { has_token: false, ..self }
+    }
+
+    /// Bodies pass through as they come, and the service limits their size.
+    pub(super) fn streaming(self) -> Self {
+        Self { is_streaming: true, ..self }
+    }
+
+    async fn answer(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
+        let (mut parts, body) = request.into_parts();
+        let head = self.admit(&mut parts, &shared).await?;
+        let pace = shared.limits.body_pace();
+        let body = if self.is_streaming {
+            paced(body, pace)
+        } else {
+            calls::body(extract::read(Request::new(body), pace).await?)
+        };
+        let mut reply = calls::call(&shared.world, &shared.route.mesh, head, body).await?;
+        gate::prove(&parts.extensions);
+        let body = if self.is_streaming {
+            axum::body::Body::from_stream(reply.body)
+        } else {
+            calls::read(&mut reply.body, REPLY_BYTES_MAX).await?.into()
+        };
+        let response = Response::builder().status(reply.status);
+        let response =
+            reply.headers.into_iter().fold(response, |it, (name, value)| it.header(name, value));
+        response.body(body).map_err(|_| internal().into())
+    }
+
+    async fn admit(self, parts: &mut Parts, shared: &Arc<Shared>) -> Result<CallHead, Refused> {
+        let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
+        let Path(path) = path.map_err(|_| Refused::bad_request("a path that cannot be read"))?;
+        let (tenant, region, caller) = if self.has_token {
+            let claims =
+                gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+            let caller = Caller { actor: gate::actor(&claims), roles: Vec::new() };
+            (claims.tenant, None, Some(caller))
+        } else {
+            let located = path.first().and_then(|locator| locate(locator));
+            let (tenant, region, _) = located
+                .filter(|(tenant, ..)| shared.world.tenancy(tenant).is_some())
+                .ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
+            gate::residency::check(shared, Endpoint::Api, &tenant)?;
+            (tenant, region, None)
+        };
+        let header = |name: &str| {
+            Some((name.to_owned(), parts.headers.get(name)?.to_str().ok()?.to_owned()))
+        };
+        Ok(CallHead {
+            caller,
+            region,
+            path,
+            query: parts.uri.query().unwrap_or_default().to_owned(),
+            headers: HEADERS.into_iter().filter_map(header).collect(),
+            public_url: shared.public_url.clone(),
+            ..CallHead::new(self.service, self.operation, tenant)
+        })
+    }
+}
+
+impl Handler<(), Arc<Shared>> for Forward {
+    type Future = BoxFuture<'static, Response>;
+
+    fn call(self, request: Request, shared: Arc<Shared>) -> Self::Future {
+        Box::pin(async move { self.answer(request, shared).await.into_response() })
+    }
+}
+
+/// Fails when the client sends too slowly.
+fn paced(body: axum::body::Body, pace: Pace) -> Body {
+    let start = (body.into_data_stream(), Arrival::begin());
+    let chunks = stream::try_unfold(start, move |(mut chunks, mut arrival)| async move {
+        match tokio::time::timeout_at(arrival.deadline(pace), chunks.next()).await {
+            Ok(None) => Ok(None),
+            Ok(Some(Ok(chunk))) => {
+                arrival.note(chunk.len());
+                Ok(Some((chunk, (chunks, arrival))))
+            }
+            Ok(Some(Err(_))) | Err(_) => {
+                Err(Refusal::new(ErrorCode::BadRequest, "the body broke off, or came too slowly"))
+            }
+        }
+    });
+    chunks.boxed()
+}

@@ -1,0 +1,57 @@
+//! The paths that services answer. Each names its service and the operation there.
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::{delete, get, post, put};
+
+use super::forward::forward;
+use crate::shared::Shared;
+
+type Routes = Router<Arc<Shared>>;
+
+pub(super) fn router() -> Routes {
+    push().merge(search()).merge(media()).merge(hooks()).merge(moderation())
+}
+
+fn push() -> Routes {
+    let to = |operation| forward("push", operation);
+    Router::new()
+        .route("/v1/devices/{device_id}/push", put(to("register")).delete(to("unregister")))
+        .route("/v1/push/vapid", get(to("vapid")))
+}
+
+fn search() -> Routes {
+    let to = |operation| forward("search", operation);
+    Router::new().route("/v1/search", get(to("search")))
+}
+
+fn media() -> Routes {
+    let to = |operation| forward("media", operation);
+    let blob = |operation| to(operation).without_token().streaming();
+    Router::new()
+        .route("/v1/media", post(to("create")))
+        .route("/v1/media/{id}", get(to("show")))
+        .route("/v1/media/{id}/complete", post(to("complete")))
+        .route("/v1/blobs/{ticket}", get(blob("download")).put(blob("upload")))
+}
+
+fn hooks() -> Routes {
+    let to = |operation| forward("hooks", operation);
+    Router::new()
+        .route("/v1/conversations/{id}/hooks", post(to("create_hook")).get(to("hooks")))
+        .route("/v1/conversations/{id}/hooks/{hook_id}", delete(to("delete_hook")))
+        .route("/v1/hooks/{secret}", post(to("post").without_token()))
+        .route("/v1/subscriptions", post(to("subscribe")).get(to("subscriptions")))
+        .route("/v1/subscriptions/{id}", delete(to("unsubscribe")))
+        .route("/v1/subscriptions/{id}/test", post(to("test")))
+        .route("/v1/bots", post(to("create_bot")))
+}
+
+fn moderation() -> Routes {
+    let to = |operation| forward("moderation", operation);
+    Router::new()
+        .route("/v1/reports", post(to("report")))
+        .route("/v1/moderation/reports", get(to("reports")))
+        .route("/v1/moderation/reports/{id}", post(to("resolve")))
+}
