@@ -702,6 +702,69 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
   # push
   # search
+  /v1/search:
+    get:
+      operationId: searchMessages
+      tags: [search]
+      summary: Find messages that the caller may read
+      description: docs/search.md gives the syntax and the lags.
+      parameters:
+        - name: q
+          in: query
+          required: true
+          description: 'At most 32 words, `"phrases"` and `prefixes*`. A message must match all of them.'
+          schema: { type: string, minLength: 1, maxLength: 256 }
+        - { name: conversation_id, in: query, schema: { $ref: "#/components/schemas/ConversationId" } }
+        - { name: sender, in: query, schema: { type: string, minLength: 1, maxLength: 128 } }
+        - { name: before_ms, in: query, description: Exclusive., schema: { type: integer, minimum: 0 } }
+        - { name: after_ms, in: query, description: Exclusive., schema: { type: integer, minimum: 0 } }
+        - { name: order, in: query, schema: { type: string, enum: [newest, best], default: newest } }
+        - { name: limit, in: query, description: More than 100 counts as 100., schema: { type: integer, minimum: 1, default: 20 } }
+        - { name: cursor, in: query, description: The `next` of the page before., schema: { type: string } }
+      responses:
+        "200":
+          description: A page of hits.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SearchResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/search/status:
+    get:
+      operationId: readSearchStatus
+      tags: [search]
+      summary: The state of the nearest index, for tenant admins
+      responses:
+        "200":
+          description: Of the node that answers.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [engine, region, generation, current, rebuilding]
+                properties:
+                  engine: { type: string, enum: [embedded, opensearch] }
+                  region: { type: string }
+                  generation: { type: integer, description: Rises with each rebuild. }
+                  current: { type: boolean, description: The index has caught up with the logs. }
+                  rebuilding: { type: boolean }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/search/rebuild:
+    post:
+      operationId: rebuildSearch
+      tags: [search]
+      summary: Rebuild the zone's indexes while queries go on, for tenant admins
+      description: At most once an hour.
+      responses:
+        "202":
+          description: The order is in the log.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [ordered_ms]
+                properties:
+                  ordered_ms: { type: integer }
+        default: { $ref: "#/components/responses/Problem" }
   # media
   # hooks
   # moderation
@@ -1920,6 +1983,26 @@ components:
           alternatives: ["http://127.0.0.1:8081"]
     # push
     # search
+    SearchResponse:
+      type: object
+      required: [hits, next, complete]
+      properties:
+        hits: { type: array, items: { $ref: "#/components/schemas/SearchHit" } }
+        next: { type: [string, "null"], description: The cursor of the next page; null on the last. }
+        complete: { type: boolean, description: False when hits may be missing. }
+    SearchHit:
+      type: object
+      required: [conversation_id, seq, sender, ts_ms, snippet, highlights]
+      properties:
+        conversation_id: { $ref: "#/components/schemas/ConversationId" }
+        seq: { type: integer, minimum: 1 }
+        sender: { type: string }
+        ts_ms: { type: integer, description: When the message was sent. }
+        snippet: { type: string, description: At most 200 characters of the message as plain text. }
+        highlights:
+          type: array
+          description: Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap.
+          items: { type: array, items: { type: integer, minimum: 0 }, minItems: 2, maxItems: 2 }
     # media
     # hooks
     # moderation

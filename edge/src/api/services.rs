@@ -23,7 +23,10 @@ fn push() -> Routes {
 
 fn search() -> Routes {
     let to = |operation| forward("search", operation);
-    Router::new().route("/v1/search", get(to("search")))
+    Router::new()
+        .route("/v1/search", get(to("search")))
+        .route("/v1/search/status", get(to("status")))
+        .route("/v1/search/rebuild", post(to("rebuild")))
 }
 
 fn media() -> Routes {

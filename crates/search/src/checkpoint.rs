@@ -1,0 +1,81 @@
+//! What an index commits together with its documents.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+use wire::{Position, ShardId};
+
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Checkpoint {
+    /// By the name of a shard.
+    cursors: BTreeMap<String, Position>,
+    /// When this index was begun; never below its generation. It fulfils all earlier orders to rebuild.
+    begun_ms: u64,
+    fingerprint: String,
+    /// The generation that must replace this index: the time of the order.
+    pub(crate) successor: Option<u64>,
+    /// When replaced documents must leave the files.
+    pub(crate) purge_at_ms: Option<u64>,
+}
+
+impl Checkpoint {
+    pub(crate) fn new(generation: u64, fingerprint: String, now_ms: u64) -> Self {
+        Self { begun_ms: now_ms.max(generation), fingerprint, ..Self::default() }
+    }
+
+    pub(crate) fn cursor(&self, shard: ShardId) -> Option<Position> {
+        self.cursors.get(&shard.to_string()).copied()
+    }
+
+    /// A cursor that goes back has followed the abandoned part of a fork. No change undoes an edit or
+    /// a deletion of that part, so the index is rebuilt.
+    pub(crate) fn advance(&mut self, shard: ShardId, cursor: Position, frame_ts_ms: u64) {
+        let before = self.cursors.insert(shard.to_string(), cursor);
+        if before.is_some_and(|before| cursor.epoch != before.epoch && cursor.slot <= before.slot) {
+            self.order_rebuild(frame_ts_ms.max(self.begun_ms + 1));
+        }
+    }
+
+    pub(crate) fn require(&mut self, fingerprint: &str) {
+        if self.fingerprint != fingerprint {
+            self.order_rebuild(self.begun_ms + 1);
+        }
+    }
+
+    pub(crate) fn order_rebuild(&mut self, ordered_ms: u64) {
+        if ordered_ms > self.begun_ms {
+            self.successor.get_or_insert(ordered_ms);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{Epoch, Slot};
+
+    use super::*;
+
+    #[test]
+    fn a_fork_orders_a_rebuild_and_a_takeover_does_not() {
+        let shard = topology::World::default_world().all_shards()[0];
+        let at = |epoch, slot| Position { epoch: Epoch(epoch), slot: Slot(slot) };
+        let mut checkpoint = Checkpoint::new(0, String::new(), 100);
+        for cursor in [at(1, 5), at(1, 5), at(2, 6)] {
+            checkpoint.advance(shard, cursor, 200);
+        }
+        assert_eq!(checkpoint.successor, None);
+        checkpoint.advance(shard, at(3, 6), 300);
+        assert_eq!((checkpoint.successor, checkpoint.cursor(shard)), (Some(300), Some(at(3, 6))));
+    }
+
+    #[test]
+    fn an_index_ignores_the_order_that_made_it_and_obeys_a_new_config() {
+        // This node's clock is behind that of the order.
+        let mut checkpoint = Checkpoint::new(500, "english".into(), 100);
+        checkpoint.order_rebuild(500);
+        checkpoint.require("english");
+        assert_eq!(checkpoint.successor, None);
+        checkpoint.require("german");
+        assert_eq!(checkpoint.successor, Some(501));
+    }
+}

@@ -1,0 +1,67 @@
+//! The default engine: tantivy, with one folder for each generation. The checkpoint is the payload
+//! of a commit.
+
+mod folder;
+mod reader;
+mod schema;
+#[cfg(test)]
+mod tests;
+mod writer;
+
+use std::io::ErrorKind;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+
+use self::folder::Folder;
+use crate::engine::{Engine, EngineError, Opened, blocking, unavailable};
+
+pub struct Embedded {
+    dir: PathBuf,
+}
+
+impl Embedded {
+    #[must_use]
+    pub fn new(dir: PathBuf) -> Self {
+        Self { dir }
+    }
+}
+
+#[async_trait]
+impl Engine for Embedded {
+    fn name(&self) -> &'static str {
+        "embedded"
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn generations(&self) -> Result<Vec<u64>, EngineError> {
+        let dir = self.dir.clone();
+        blocking(move || match std::fs::read_dir(dir) {
+            Ok(entries) => {
+                let names = entries.flatten().map(|entry| entry.file_name());
+                Ok(names.filter_map(|name| name.to_str()?.parse().ok()).collect())
+            }
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(Vec::new()),
+            Err(error) => Err(unavailable(error)),
+        })
+        .await
+    }
+
+    async fn open(&self, generation: u64) -> Result<Opened, EngineError> {
+        let path = self.dir.join(generation.to_string());
+        let (folder, checkpoint) = blocking(move || Folder::check(path)).await?;
+        let writer = Box::new(writer::FolderWriter::new(folder.clone()));
+        Ok(Opened { reader: Arc::new(folder), writer, checkpoint })
+    }
+
+    async fn remove(&self, generation: u64) -> Result<(), EngineError> {
+        match tokio::fs::remove_dir_all(self.dir.join(generation.to_string())).await {
+            Err(error) if error.kind() != ErrorKind::NotFound => Err(unavailable(error)),
+            Ok(()) | Err(_) => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,109 @@
+//! The folder of one index: made at the first commit, and open only while it is used. All of this
+//! blocks.
+
+use std::fs::DirBuilder;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use tantivy::directory::error::{OpenDirectoryError, OpenReadError};
+use tantivy::{Index, IndexReader, IndexSettings, ReloadPolicy, TantivyError};
+use tokio::sync::Semaphore;
+
+use super::schema::FIELDS;
+use crate::engine::{EngineError, unavailable};
+
+#[derive(Clone)]
+pub(super) struct Folder {
+    path: PathBuf,
+    state: Arc<Mutex<State>>,
+    /// One permit a processor. Further searches wait without a thread.
+    pub(super) searches: Arc<Semaphore>,
+}
+
+#[derive(Default)]
+struct State {
+    /// Once true, a missing folder is damage. Made anew, it would get cursors without their documents.
+    exists: bool,
+    reader: Option<IndexReader>,
+}
+
+impl Folder {
+    /// Verifies every file, and returns the checkpoint. Leaves nothing open.
+    pub(super) fn check(path: PathBuf) -> Result<(Self, Option<String>), EngineError> {
+        let exists = path.try_exists().map_err(unavailable)?;
+        let state = Arc::new(Mutex::new(State { exists, reader: None }));
+        let processors = std::thread::available_parallelism().map_or(1, usize::from);
+        let folder = Self { path, state, searches: Arc::new(Semaphore::new(processors)) };
+        if !exists {
+            return Ok((folder, None));
+        }
+        let damaged = |why: &str| EngineError::Damaged(why.to_owned());
+        let index = Index::open_in_dir(&folder.path)?;
+        if index.schema() != FIELDS.schema {
+            return Err(damaged("another version wrote it"));
+        }
+        if !index.validate_checksum()?.is_empty() {
+            return Err(damaged("a checksum is wrong"));
+        }
+        reader_of(&index)?;
+        let checkpoint = index.load_metas()?.payload.ok_or_else(|| damaged("it has no commit"))?;
+        Ok((folder, Some(checkpoint)))
+    }
+
+    /// None before the first commit.
+    pub(super) fn reader(&self) -> Result<Option<IndexReader>, EngineError> {
+        let mut state = self.state();
+        if state.exists && state.reader.is_none() {
+            state.reader = Some(reader_of(&Index::open_in_dir(&self.path)?)?);
+        }
+        Ok(state.reader.clone())
+    }
+
+    /// For the one writer.
+    pub(super) fn open_or_create(&self) -> Result<IndexReader, EngineError> {
+        if let Some(reader) = self.reader()? {
+            return Ok(reader);
+        }
+        DirBuilder::new().recursive(true).mode(0o700).create(&self.path).map_err(unavailable)?;
+        let settings =
+            IndexSettings { docstore_compress_dedicated_thread: false, ..IndexSettings::default() };
+        let index = Index::builder().schema(FIELDS.schema.clone()).settings(settings);
+        let reader = reader_of(&index.create_in_dir(&self.path)?)?;
+        *self.state() = State { exists: true, reader: Some(reader.clone()) };
+        Ok(reader)
+    }
+
+    pub(super) fn close(&self) {
+        self.state().reader = None;
+    }
+
+    fn state(&self) -> MutexGuard<'_, State> {
+        self.state.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// Any other policy starts a thread that polls the folder.
+fn reader_of(index: &Index) -> tantivy::Result<IndexReader> {
+    index.reader_builder().reload_policy(ReloadPolicy::Manual).try_into()
+}
+
+/// An error of the operating system, such as a full disk, says nothing against the files.
+impl From<TantivyError> for EngineError {
+    fn from(error: TantivyError) -> Self {
+        match &error {
+            TantivyError::IoError(io_error)
+            | TantivyError::OpenReadError(OpenReadError::IoError { io_error, .. })
+            | TantivyError::OpenDirectoryError(OpenDirectoryError::IoError { io_error, .. })
+                if io_error.raw_os_error().is_some() =>
+            {
+                unavailable(error)
+            }
+            TantivyError::LockFailure(..)
+            | TantivyError::OpenWriteError(_)
+            | TantivyError::ErrorInThread(_)
+            | TantivyError::SystemError(_) => unavailable(error),
+            _ => Self::Damaged(error.to_string()),
+        }
+    }
+}

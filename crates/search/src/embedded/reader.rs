@@ -1,0 +1,124 @@
+//! Runs a request on the embedded index.
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+use std::ops::Bound;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use tantivy::query::{
+    BooleanQuery, ConstScoreQuery, EnableScoring, Occur, PhraseQuery, Query, RangeQuery, TermQuery,
+    TermSetQuery,
+};
+use tantivy::schema::{Field, IndexRecordOption};
+use tantivy::{DocId, Searcher, Term};
+
+use super::folder::Folder;
+use super::schema::FIELDS;
+use crate::engine::{EngineError, Order, Rank, Reader, Request, blocking};
+use crate::query::Clause;
+
+#[async_trait]
+impl Reader for Folder {
+    async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
+        let folder = self.clone();
+        let turn = Arc::clone(&self.searches).acquire_owned().await;
+        blocking(move || {
+            let _turn = turn;
+            let Some(reader) = folder.reader()? else { return Ok(Vec::new()) };
+            Ok(highest(&reader.searcher(), &request)?)
+        })
+        .await
+    }
+}
+
+fn highest(searcher: &Searcher, request: &Request) -> tantivy::Result<Vec<Rank>> {
+    let weight = match request.order {
+        Order::Newest => filter(request).weight(EnableScoring::disabled_from_searcher(searcher))?,
+        Order::Best => scored(request).weight(EnableScoring::enabled_from_searcher(searcher))?,
+    };
+    let mut highest = BinaryHeap::<Reverse<Rank>>::new();
+    for segment in searcher.segment_readers() {
+        let column = |name| segment.fast_fields().u64(name).map(|it| it.first_or_default_col(0));
+        let (times, tags, seqs) = (column("ts_ms")?, column("tag")?, column("seq")?);
+        let mut collect = |doc: DocId, score: u64, brevity: u64| {
+            let (ts_ms, tag, seq) = (times.get_val(doc), tags.get_val(doc), seqs.get_val(doc));
+            let rank = Rank { score, brevity, ts_ms, tag, seq };
+            let is_full = highest.len() >= request.limit;
+            let is_high = !is_full || highest.peek().is_some_and(|lowest| rank > lowest.0);
+            if is_high && !segment.is_deleted(doc) && is_wanted(request, rank) {
+                highest.push(Reverse(rank));
+                if is_full {
+                    highest.pop();
+                }
+            }
+        };
+        match request.order {
+            Order::Newest => weight.for_each_no_score(segment, &mut |docs| {
+                docs.iter().for_each(|doc| collect(*doc, 0, 0));
+            })?,
+            Order::Best => {
+                let brevities = column("brevity")?;
+                weight.for_each(segment, &mut |doc, score| {
+                    collect(doc, score as u64, brevities.get_val(doc));
+                })?;
+            }
+        }
+    }
+    Ok(highest.into_sorted_vec().into_iter().map(|rank| rank.0).collect())
+}
+
+/// The conditions on numbers. As clauses they would be one for each conversation.
+fn is_wanted(request: &Request, rank: Rank) -> bool {
+    request.after.is_none_or(|after| rank < after)
+        && request.sent_ms.contains(&rank.ts_ms)
+        && request.scope.get(&rank.tag).is_some_and(|readable| rank.seq >= readable.from_seq)
+}
+
+fn scored(request: &Request) -> BooleanQuery {
+    let one = |query| Box::new(ConstScoreQuery::new(query, 1.0)) as Box<dyn Query>;
+    let mut clauses = vec![(Occur::Must, one(Box::new(filter(request))))];
+    clauses.extend(request.query.boosts().iter().map(|words| (Occur::Should, one(phrase(words)))));
+    BooleanQuery::new(clauses)
+}
+
+fn filter(request: &Request) -> BooleanQuery {
+    let mut all: Vec<_> =
+        request.query.clauses.iter().map(|it| (Occur::Must, clause(it))).collect();
+    let tags = request.scope.keys().map(|tag| Term::from_field_u64(FIELDS.tag, *tag));
+    all.push((Occur::Must, Box::new(TermSetQuery::new(tags))));
+    all.extend(request.sender.iter().map(|it| (Occur::Must, term(FIELDS.sender, it.as_str()))));
+    if !request.blocked.is_empty() {
+        let users = request.blocked.iter();
+        let senders = users.map(|user| Term::from_field_text(FIELDS.sender, user.as_str()));
+        all.push((Occur::MustNot, Box::new(TermSetQuery::new(senders))));
+    }
+    BooleanQuery::new(all)
+}
+
+fn clause(clause: &Clause) -> Box<dyn Query> {
+    match clause {
+        Clause::Word { text, stem } => {
+            let mut forms = vec![term(FIELDS.words, text), term(FIELDS.stems, stem)];
+            forms.extend((stem != text).then(|| term(FIELDS.words, stem)));
+            Box::new(BooleanQuery::union(forms))
+        }
+        Clause::Phrase(words) => phrase(words),
+        Clause::Prefix(prefix) => {
+            let bound = |text: &str| Bound::Included(Term::from_field_text(FIELDS.words, text));
+            Box::new(RangeQuery::new(bound(prefix), bound(&format!("{prefix}{}", char::MAX))))
+        }
+    }
+}
+
+fn phrase(words: &[String]) -> Box<dyn Query> {
+    if let [word] = words {
+        return term(FIELDS.words, word);
+    }
+    let terms = words.iter().map(|word| Term::from_field_text(FIELDS.words, word));
+    Box::new(PhraseQuery::new(terms.collect()))
+}
+
+fn term(field: Field, text: &str) -> Box<dyn Query> {
+    Box::new(TermQuery::new(Term::from_field_text(field, text), IndexRecordOption::Basic))
+}

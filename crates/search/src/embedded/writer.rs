@@ -1,0 +1,139 @@
+//! Writes batches to the embedded index.
+
+use std::cmp::Reverse;
+
+use async_trait::async_trait;
+use futures_util::future::try_join_all;
+use tantivy::indexer::IndexWriterOptions;
+use tantivy::schema::IndexRecordOption;
+use tantivy::{DocSet as _, IndexReader, IndexWriter, Searcher, TERMINATED, TantivyDocument, Term};
+
+use super::folder::Folder;
+use super::schema::FIELDS;
+use crate::document::{Document, tag};
+use crate::engine::{EngineError, Purge, Writer, blocking};
+use crate::words::Terms;
+
+pub(super) struct FolderWriter {
+    folder: Folder,
+    /// Three threads and the folder's lock.
+    open: Option<IndexWriter>,
+}
+
+impl FolderWriter {
+    pub(super) fn new(folder: Folder) -> Self {
+        Self { folder, open: None }
+    }
+
+    /// The blocking thread owns the writer meanwhile, and drops it if the node has gone.
+    async fn with<T: Send + 'static>(
+        &mut self,
+        work: impl FnOnce(&mut IndexWriter, &IndexReader) -> tantivy::Result<T> + Send + 'static,
+    ) -> Result<T, EngineError> {
+        let (folder, open) = (self.folder.clone(), self.open.take());
+        let (writer, result) = blocking(move || {
+            let reader = folder.open_or_create()?;
+            let options = IndexWriterOptions::builder().num_merge_threads(1).build();
+            let mut writer = match open {
+                Some(writer) => writer,
+                None => reader.searcher().index().writer_with_options(options)?,
+            };
+            let result = work(&mut writer, &reader)?;
+            Ok((writer, result))
+        })
+        .await?;
+        self.open = Some(writer);
+        Ok(result)
+    }
+}
+
+/// A disk that has failed can only be checked when no file on it is open.
+impl Drop for FolderWriter {
+    fn drop(&mut self) {
+        self.folder.close();
+    }
+}
+
+#[async_trait]
+impl Writer for FolderWriter {
+    async fn commit(
+        &mut self,
+        batch: Vec<Document>,
+        checkpoint: String,
+    ) -> Result<(), EngineError> {
+        self.with(move |writer, reader| {
+            add(writer, &reader.searcher(), batch)?;
+            let mut commit = writer.prepare_commit()?;
+            commit.set_payload(&checkpoint);
+            commit.commit()?;
+            reader.reload()
+        })
+        .await
+    }
+
+    async fn purge(&mut self) -> Result<Purge, EngineError> {
+        let merges = self.with(|writer, _| {
+            let segments = writer.index().searchable_segment_metas()?;
+            let stale = segments.iter().filter(|segment| segment.has_deletes());
+            Ok(stale.map(|segment| writer.merge(&[segment.id()])).collect::<Vec<_>>())
+        });
+        let merges = try_join_all(merges.await?);
+        Ok(Box::pin(async { Ok(merges.await.map(drop)?) }))
+    }
+
+    async fn release(&mut self) -> Result<(), EngineError> {
+        let (folder, open) = (self.folder.clone(), self.open.take());
+        blocking(move || {
+            if let Some(writer) = open {
+                writer.garbage_collect_files().wait()?;
+                // Dropping it would abandon its merges, and segments would pile up.
+                writer.wait_merging_threads()?;
+            }
+            folder.close();
+            Ok(())
+        })
+        .await
+    }
+}
+
+fn add(writer: &IndexWriter, searcher: &Searcher, mut batch: Vec<Document>) -> tantivy::Result<()> {
+    batch.sort_unstable_by_key(|it| (it.conversation, it.seq, Reverse(it.version)));
+    batch.dedup_by_key(|it| (it.conversation, it.seq));
+    for document in batch {
+        let key = [&document.conversation.to_bytes()[..], &document.seq.to_be_bytes()].concat();
+        let term = Term::from_field_bytes(FIELDS.key, &key);
+        if let Some(indexed) = indexed_version(searcher, &term)? {
+            if indexed >= document.version {
+                continue;
+            }
+            writer.delete_term(term);
+        }
+        let terms = Terms::of(&document.text, document.language);
+        let mut fields = TantivyDocument::with_capacity(terms.words.len() * 2 + 128);
+        fields.add_bytes(FIELDS.key, &key);
+        fields.add_u64(FIELDS.version, document.version);
+        fields.add_u64(FIELDS.tag, tag(document.conversation));
+        fields.add_u64(FIELDS.seq, document.seq);
+        fields.add_u64(FIELDS.ts_ms, document.ts_ms);
+        fields.add_u64(FIELDS.brevity, terms.brevity);
+        fields.add_text(FIELDS.sender, document.sender.as_str());
+        fields.add_text(FIELDS.words, terms.words);
+        fields.add_text(FIELDS.stems, terms.stems);
+        writer.add_document(fields)?;
+    }
+    Ok(())
+}
+
+fn indexed_version(searcher: &Searcher, key: &Term) -> tantivy::Result<Option<u64>> {
+    for segment in searcher.segment_readers() {
+        let keys = segment.inverted_index(FIELDS.key)?;
+        let Some(mut docs) = keys.read_postings(key, IndexRecordOption::Basic)? else { continue };
+        while docs.doc() != TERMINATED {
+            if !segment.is_deleted(docs.doc()) {
+                return Ok(segment.fast_fields().u64("version")?.first(docs.doc()));
+            }
+            docs.advance();
+        }
+    }
+    Ok(None)
+}

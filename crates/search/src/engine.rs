@@ -1,0 +1,156 @@
+//! What both engines promise: the same documents and the same request give the same ranks.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::ops::RangeInclusive;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use futures_util::future::BoxFuture;
+use serde::Deserialize;
+use wire::{ConversationId, UserId};
+
+use crate::document::Document;
+use crate::query::Query;
+
+/// The highest number that both engines take.
+pub const NUMBER_MAX: u64 = i64::MAX as u64;
+
+/// The indexes of one zone. Each rebuild makes an index of a higher generation.
+#[async_trait]
+pub trait Engine: Send + Sync {
+    fn name(&self) -> &'static str;
+
+    /// Whether it writes to this node's disk.
+    fn is_local(&self) -> bool;
+
+    /// Those that exist, in any order.
+    async fn generations(&self) -> Result<Vec<u64>, EngineError>;
+
+    /// Creates nothing: the first commit does.
+    async fn open(&self, generation: u64) -> Result<Opened, EngineError>;
+
+    async fn remove(&self, generation: u64) -> Result<(), EngineError>;
+}
+
+pub struct Opened {
+    pub reader: Arc<dyn Reader>,
+    pub writer: Box<dyn Writer>,
+    /// Of the last commit.
+    pub checkpoint: Option<String>,
+}
+
+#[async_trait]
+pub trait Reader: Send + Sync {
+    /// The highest ranks, descending.
+    async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError>;
+}
+
+/// Dropping it frees its threads and locks. After an error it must be dropped.
+#[async_trait]
+pub trait Writer: Send + Sync {
+    /// Makes the documents durable and visible. The checkpoint is never durable without them.
+    async fn commit(&mut self, batch: Vec<Document>, checkpoint: String)
+    -> Result<(), EngineError>;
+
+    /// Starts to rewrite the files that hold replaced documents. Commits may go on meanwhile.
+    async fn purge(&mut self) -> Result<Purge, EngineError>;
+
+    /// Frees threads, memory and open files until the next use.
+    async fn release(&mut self) -> Result<(), EngineError>;
+}
+
+pub type Purge = BoxFuture<'static, Result<(), EngineError>>;
+
+/// The index stands at its last commit, or has a part of the next without its checkpoint.
+#[derive(Debug, thiserror::Error)]
+pub enum EngineError {
+    #[error("the index is damaged or gone: {0}")]
+    Damaged(String),
+    #[error("the index is unavailable: {0}")]
+    Unavailable(String),
+}
+
+#[derive(Clone, Debug)]
+pub struct Request {
+    pub query: Query,
+    /// The conversations to search, by [`tag`](crate::document::tag).
+    pub scope: HashMap<u64, Readable>,
+    pub sender: Option<UserId>,
+    pub blocked: Vec<UserId>,
+    pub sent_ms: RangeInclusive<u64>,
+    pub order: Order,
+    /// Only lower ranks.
+    pub after: Option<Rank>,
+    pub limit: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub struct Readable {
+    pub conversation: ConversationId,
+    pub from_seq: u64,
+}
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub enum Order {
+    #[default]
+    Newest,
+    Best,
+}
+
+/// A message and its place among the hits. It depends on no other message, unlike BM25. So a cursor
+/// holds in every region, and an order tells nothing of another tenant's words.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Rank {
+    /// One more than the boosts that the message has. This and `brevity` are 0 for [`Order::Newest`].
+    pub(crate) score: u64,
+    pub(crate) brevity: u64,
+    pub(crate) ts_ms: u64,
+    pub(crate) tag: u64,
+    pub(crate) seq: u64,
+}
+
+impl Rank {
+    /// Its sort values in this order.
+    pub(crate) fn values(self, order: Order) -> Vec<u64> {
+        match order {
+            Order::Newest => vec![self.ts_ms, self.tag, self.seq],
+            Order::Best => vec![self.score, self.brevity, self.ts_ms, self.tag, self.seq],
+        }
+    }
+
+    pub(crate) fn from_values(values: &[u64], order: Order) -> Option<Self> {
+        let [score, brevity, ts_ms, tag, seq] = match order {
+            Order::Newest => [&[0, 0], values].concat().try_into().ok()?,
+            Order::Best => <[u64; 5]>::try_from(values).ok()?,
+        };
+        let fits = values.iter().all(|value| *value <= NUMBER_MAX);
+        fits.then_some(Self { score, brevity, ts_ms, tag, seq })
+    }
+
+    pub(crate) fn cursor(self, order: Order) -> String {
+        self.values(order).iter().map(|value| format!("{value:x}")).collect::<Vec<_>>().join("-")
+    }
+
+    pub(crate) fn from_cursor(cursor: &str, order: Order) -> Option<Self> {
+        let values = cursor.split('-').map(|value| u64::from_str_radix(value, 16).ok());
+        Self::from_values(&values.collect::<Option<Vec<_>>>()?, order)
+    }
+}
+
+pub(crate) fn unavailable(error: impl fmt::Display) -> EngineError {
+    EngineError::Unavailable(error.to_string())
+}
+
+/// Runs work that computes or touches the disk, off the node's async worker.
+pub(crate) async fn blocking<T: Send + 'static>(
+    work: impl FnOnce() -> Result<T, EngineError> + Send + 'static,
+) -> Result<T, EngineError> {
+    match tokio::task::spawn_blocking(work).await {
+        Ok(result) => result,
+        // tantivy panics on some damaged files.
+        Err(error) if error.is_panic() => Err(EngineError::Damaged("the engine panicked".into())),
+        Err(error) => Err(unavailable(error)),
+    }
+}

@@ -1,0 +1,191 @@
+//! The distributed engine: one OpenSearch index for each generation. The checkpoint is a document of
+//! that index, so a lost index or a restored snapshot takes its cursors along.
+//!
+//! Several nodes may feed one index: a document that is not newer is refused.
+
+mod bodies;
+mod client;
+
+use std::sync::{Arc, OnceLock};
+
+use async_trait::async_trait;
+use http::Method;
+use serde_json::{Value, json};
+use service::{Site, StartError};
+use wire::ZoneId;
+
+use self::client::Client;
+use crate::config::Cluster;
+use crate::document::Document;
+use crate::engine::{
+    Engine, EngineError, Opened, Purge, Rank, Reader, Request, Writer, blocking, unavailable,
+};
+
+const BULK_DOCUMENTS: usize = 2_000;
+
+pub(crate) struct OpenSearch {
+    client: Client,
+    cluster: Cluster,
+    /// The name of an index without its generation.
+    prefix: String,
+}
+
+impl OpenSearch {
+    pub(crate) fn new(site: &Site, zone: ZoneId, cluster: &Cluster) -> Result<Self, StartError> {
+        let is_plain = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '-';
+        if !cluster.prefix.starts_with(char::is_alphabetic) || !cluster.prefix.chars().all(is_plain)
+        {
+            return Err(StartError("search.opensearch: prefix is a name of a-z, 0-9 and -".into()));
+        }
+        let prefix = format!("{}-z{}-", cluster.prefix, zone.0);
+        Ok(Self { client: Client::new(site, zone, cluster)?, cluster: cluster.clone(), prefix })
+    }
+}
+
+#[async_trait]
+impl Engine for OpenSearch {
+    fn name(&self) -> &'static str {
+        "opensearch"
+    }
+
+    fn is_local(&self) -> bool {
+        false
+    }
+
+    async fn generations(&self) -> Result<Vec<u64>, EngineError> {
+        let found = self.client.send(Method::GET, &format!("{}*/_alias", self.prefix), "").await?;
+        let names = found.iter().filter_map(Value::as_object).flat_map(|found| found.keys());
+        Ok(names.filter_map(|name| name.strip_prefix(&self.prefix)?.parse().ok()).collect())
+    }
+
+    async fn open(&self, generation: u64) -> Result<Opened, EngineError> {
+        let index = Index {
+            client: self.client.clone(),
+            cluster: self.cluster.clone(),
+            name: format!("{}{generation}", self.prefix),
+            alias: Arc::default(),
+        };
+        let path = format!("{}/_doc/checkpoint", index.name);
+        let found = self.client.send(Method::GET, &path, "").await?.unwrap_or_default();
+        let checkpoint = found["_source"]["checkpoint"].as_str().map(str::to_owned);
+        if checkpoint.is_some() {
+            index.read_alias().await?;
+        }
+        Ok(Opened { reader: Arc::new(index.clone()), writer: Box::new(index), checkpoint })
+    }
+
+    async fn remove(&self, generation: u64) -> Result<(), EngineError> {
+        let name = format!("{}{generation}", self.prefix);
+        self.client.send(Method::DELETE, &name, "").await.map(drop)
+    }
+}
+
+#[derive(Clone)]
+struct Index {
+    client: Client,
+    cluster: Cluster,
+    name: String,
+    /// Set once the index exists. It is random, and all requests use it. So they fail on an index
+    /// that was deleted, even when another node has created it again.
+    alias: Arc<OnceLock<String>>,
+}
+
+impl Index {
+    async fn create(&self) -> Result<(), EngineError> {
+        let alias = format!("{}-{:x}", self.name, rand::random::<u64>());
+        let body = bodies::index(&self.cluster, &alias).to_string();
+        self.client.send(Method::PUT, &self.name, body).await?;
+        self.read_alias().await
+    }
+
+    async fn read_alias(&self) -> Result<(), EngineError> {
+        let path = format!("{}/_alias", self.name);
+        let found = self.client.send(Method::GET, &path, "").await?.ok_or_else(gone)?;
+        let mut aliases = found[&self.name]["aliases"].as_object().into_iter().flatten();
+        let (alias, _) = aliases.find(|it| it.0.starts_with(&self.name)).ok_or_else(gone)?;
+        self.alias.get_or_init(|| alias.clone());
+        Ok(())
+    }
+
+    async fn post(&self, path: &str, body: String) -> Result<Value, EngineError> {
+        let path = format!("{}/{path}", self.alias.get().ok_or_else(gone)?);
+        self.client.send(Method::POST, &path, body).await?.ok_or_else(gone)
+    }
+
+    async fn bulk(&self, body: String) -> Result<(), EngineError> {
+        let path = "_bulk?require_alias=true&filter_path=error.type,items.index.status";
+        let answer = self.post(path, body).await?;
+        for item in answer["items"].as_array().ok_or_else(unreadable)? {
+            match item["index"]["status"].as_u64().ok_or_else(unreadable)? {
+                // 409: the index has this version, or a later one.
+                200 | 201 | 409 => {}
+                404 => return Err(gone()),
+                status => return Err(unavailable(format!("a document is refused with {status}"))),
+            }
+        }
+        Ok(())
+    }
+}
+
+#[async_trait]
+impl Reader for Index {
+    async fn search(&self, request: Arc<Request>) -> Result<Vec<Rank>, EngineError> {
+        if self.alias.get().is_none() {
+            return Ok(Vec::new());
+        }
+        let body = bodies::search(&request).to_string();
+        let answer = self.post("_search?allow_partial_search_results=false", body).await?;
+        // A score comes as a float.
+        let number = |value: &Value| value.as_u64().or_else(|| Some(value.as_f64()? as u64));
+        let rank = |hit: &Value| {
+            let values: Option<Vec<u64>> = hit["sort"].as_array()?.iter().map(number).collect();
+            Rank::from_values(&values?, request.order)
+        };
+        let hits = answer["hits"]["hits"].as_array().ok_or_else(unreadable)?;
+        hits.iter().map(|hit| rank(hit).ok_or_else(unreadable)).collect()
+    }
+}
+
+#[async_trait]
+impl Writer for Index {
+    async fn commit(
+        &mut self,
+        batch: Vec<Document>,
+        checkpoint: String,
+    ) -> Result<(), EngineError> {
+        if self.alias.get().is_none() {
+            self.create().await?;
+        }
+        let bulk = |some: &[Document]| some.iter().map(bodies::bulk).collect::<String>();
+        let bulks =
+            blocking(move || Ok(batch.chunks(BULK_DOCUMENTS).map(bulk).collect::<Vec<_>>()));
+        for body in bulks.await? {
+            self.bulk(body).await?;
+        }
+        self.post("_refresh", String::new()).await?;
+        let body = json!({"checkpoint": checkpoint}).to_string();
+        self.post("_doc/checkpoint?require_alias=true", body).await.map(drop)
+    }
+
+    async fn purge(&mut self) -> Result<Purge, EngineError> {
+        let index = self.clone();
+        Ok(Box::pin(async move {
+            // The translog holds the words too.
+            index.post("_flush", String::new()).await?;
+            let path = "_forcemerge?only_expunge_deletes=true&wait_for_completion=false";
+            index.post(path, String::new()).await.map(drop)
+        }))
+    }
+
+    async fn release(&mut self) -> Result<(), EngineError> {
+        Ok(())
+    }
+}
+
+fn gone() -> EngineError {
+    EngineError::Damaged("OpenSearch does not have it".into())
+}
+
+fn unreadable() -> EngineError {
+    unavailable("the answer of OpenSearch has an unknown form")
+}

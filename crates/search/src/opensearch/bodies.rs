@@ -1,0 +1,106 @@
+//! The JSON that OpenSearch is sent. Hearth splits and stems the words, so no plugin is needed.
+
+use serde_json::{Value, json};
+
+use crate::config::Cluster;
+use crate::document::{Document, tag};
+use crate::engine::{Order, Request};
+use crate::query::Clause;
+use crate::words::Terms;
+
+/// Conversations that get a clause for their first seq: a query has at most 1,024 clauses. Earlier
+/// messages of the others are dropped when hits are verified.
+const BOUNDED_MAX: usize = 200;
+
+pub(super) fn index(cluster: &Cluster, alias: &str) -> Value {
+    let text = |options: &str| json!({"type": "text", "analyzer": "whitespace", "norms": false, "index_options": options});
+    let number = json!({"type": "long"});
+    json!({
+        "aliases": {alias: {}},
+        "settings": {
+            "number_of_shards": cluster.shards,
+            "number_of_replicas": cluster.replicas,
+            "merge.policy.expunge_deletes_allowed": 0,
+        },
+        "mappings": {
+            "dynamic": false,
+            "_source": {"includes": ["checkpoint"]},
+            "properties": {
+                "tag": number, "seq": number, "ts_ms": number, "brevity": number,
+                "sender": {"type": "keyword", "doc_values": false},
+                "words": text("positions"),
+                "stems": text("docs"),
+            },
+        },
+    })
+}
+
+/// Two lines of a bulk request.
+pub(super) fn bulk(document: &Document) -> String {
+    let Document { conversation, seq, version, sender, ts_ms, text, language } = document;
+    let Terms { words, stems, brevity } = Terms::of(text, *language);
+    let id = format!("{conversation}:{seq}");
+    let action = json!({"index": {"_id": id, "version": version, "version_type": "external"}});
+    let fields = json!({
+        "tag": tag(*conversation), "seq": seq, "ts_ms": ts_ms, "brevity": brevity,
+        "sender": sender, "words": words, "stems": stems,
+    });
+    format!("{action}\n{fields}\n")
+}
+
+pub(super) fn search(request: &Request) -> Value {
+    let (query, sort) = match request.order {
+        Order::Newest => (filter(request), &["ts_ms", "tag", "seq"][..]),
+        Order::Best => (scored(request), &["_score", "brevity", "ts_ms", "tag", "seq"][..]),
+    };
+    let sort: Vec<Value> = sort.iter().map(|&field| json!({field: "desc"})).collect();
+    let mut body = json!({
+        "query": query, "sort": sort, "size": request.limit,
+        "_source": false, "track_total_hits": false,
+    });
+    if let Some(after) = request.after {
+        body["search_after"] = after.values(request.order).into();
+    }
+    body
+}
+
+fn scored(request: &Request) -> Value {
+    let one = |filter: Value| json!({"constant_score": {"filter": filter}});
+    let boosts: Vec<Value> = request.query.boosts().iter().map(|it| one(phrase(it))).collect();
+    json!({"bool": {"must": one(filter(request)), "should": boosts}})
+}
+
+fn filter(request: &Request) -> Value {
+    let mut all: Vec<Value> = request.query.clauses.iter().map(clause).collect();
+    let (from, to) = (request.sent_ms.start(), request.sent_ms.end());
+    all.extend([scope(request), json!({"range": {"ts_ms": {"gte": from, "lte": to}}})]);
+    all.extend(request.sender.iter().map(|sender| json!({"term": {"sender": sender}})));
+    json!({"bool": {"filter": all, "must_not": {"terms": {"sender": request.blocked}}}})
+}
+
+fn scope(request: &Request) -> Value {
+    let mut all: Vec<_> = request.scope.iter().map(|(tag, it)| (it.from_seq, *tag)).collect();
+    all.sort_unstable_by(|a, b| b.cmp(a));
+    let (bounded, whole) = all.split_at(all.partition_point(|it| it.0 > 1).min(BOUNDED_MAX));
+    let whole: Vec<u64> = whole.iter().map(|(_, tag)| *tag).collect();
+    let mut any = vec![json!({"terms": {"tag": whole}})];
+    any.extend(bounded.iter().map(|(seq, tag)| {
+        json!({"bool": {"filter": [{"term": {"tag": tag}}, {"range": {"seq": {"gte": seq}}}]}})
+    }));
+    json!({"bool": {"should": any, "minimum_should_match": 1}})
+}
+
+fn clause(clause: &Clause) -> Value {
+    match clause {
+        Clause::Word { text, stem } => {
+            let forms = json!([{"terms": {"words": [text, stem]}}, {"term": {"stems": stem}}]);
+            json!({"bool": {"should": forms, "minimum_should_match": 1}})
+        }
+        Clause::Phrase(words) => phrase(words),
+        Clause::Prefix(prefix) => json!({"prefix": {"words": prefix}}),
+    }
+}
+
+fn phrase(words: &[String]) -> Value {
+    json!({"match_phrase": {"words": words.join(" ")}})
+}

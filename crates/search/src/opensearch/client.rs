@@ -1,0 +1,69 @@
+//! Requests to a zone's cluster, through the zone's egress rules.
+
+use bytes::Bytes;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use http::{HeaderValue, Method, StatusCode, Uri};
+use serde_json::Value;
+use service::{Chosen, Egress, Site, StartError};
+use wire::ZoneId;
+
+use crate::config::Cluster;
+use crate::engine::{EngineError, unavailable};
+
+#[derive(Clone)]
+pub(super) struct Client {
+    egress: Egress,
+    zone: ZoneId,
+    url: String,
+    authorization: Option<HeaderValue>,
+}
+
+impl Client {
+    pub(super) fn new(site: &Site, zone: ZoneId, cluster: &Cluster) -> Result<Self, StartError> {
+        let wrong = |why: String| StartError(format!("search.opensearch: {why}"));
+        let url = cluster.url.trim_end_matches('/').to_owned();
+        if !url.parse::<Uri>().is_ok_and(|url| matches!(url.scheme_str(), Some("http" | "https"))) {
+            return Err(wrong("url must start with https:// or http://".into()));
+        }
+        let mut authorization = None;
+        if let Some(file) = &cluster.credentials_file {
+            let credentials = std::fs::read(site.config_dir.join(file))
+                .map_err(|error| wrong(format!("{}: {error}", file.display())))?;
+            let basic = format!("Basic {}", data_encoding::BASE64.encode(credentials.trim_ascii()));
+            let value = HeaderValue::try_from(basic).expect("base64 fits into a header");
+            authorization.insert(value).set_sensitive(true);
+        }
+        Ok(Self { egress: site.egress.clone(), zone, url, authorization })
+    }
+
+    /// None for 404. An error names its type alone: its reason may quote a message or a query.
+    pub(super) async fn send(
+        &self,
+        method: Method,
+        path: &str,
+        body: impl Into<Bytes>,
+    ) -> Result<Option<Value>, EngineError> {
+        let mut request = http::Request::builder()
+            .method(method)
+            .uri(format!("{}/{path}", self.url))
+            .header(CONTENT_TYPE, "application/json");
+        if let Some(authorization) = &self.authorization {
+            request = request.header(AUTHORIZATION, authorization);
+        }
+        let request = request.body(body.into()).map_err(unavailable)?;
+        let response =
+            self.egress.send(self.zone, Chosen::ByOperator, request).await.map_err(unavailable)?;
+        let status = response.status();
+        let answer: Value = serde_json::from_slice(response.body())
+            .map_err(|_| unavailable(format!("OpenSearch answers {status} without JSON")))?;
+        let kind = &answer["error"]["type"];
+        // Another node may have created the index first.
+        if status.is_success() || kind == "resource_already_exists_exception" {
+            Ok(Some(answer))
+        } else if status == StatusCode::NOT_FOUND {
+            Ok(None)
+        } else {
+            Err(unavailable(format!("OpenSearch answers {status}, {kind}")))
+        }
+    }
+}

@@ -1,0 +1,147 @@
+//! Turns an index's ranks into a page of hits. Each message is read from its conversation's owner in the
+//! caller's name, and must still match. Nothing is shown that an owner has not supplied.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
+
+use futures_util::future::join_all;
+use serde::Serialize;
+use service::Site;
+use tokio::time::{Instant, timeout};
+use wire::change::Recorded;
+use wire::command::{Actor, Answer, Query, Refusal};
+use wire::{ConversationId, ErrorCode, UserId};
+
+use crate::engine::{Rank, Request};
+use crate::index::{Index, not_now};
+use crate::rights::OWNER_TIMEOUT;
+use crate::snippet::Snippet;
+
+/// How often the index is asked to fill one page.
+const ROUNDS_MAX: usize = 4;
+/// One read covers neighbouring hits. So many messages always fit into an answer.
+const SEQS_PER_READ: u64 = 8;
+
+#[derive(Serialize)]
+pub(crate) struct Page {
+    hits: Vec<Hit>,
+    next: Option<String>,
+    /// False when hits may be missing.
+    pub(crate) complete: bool,
+}
+
+#[derive(Serialize)]
+struct Hit {
+    conversation_id: ConversationId,
+    seq: u64,
+    sender: UserId,
+    ts_ms: u64,
+    #[serde(flatten)]
+    snippet: Snippet,
+}
+
+/// By tag and seq.
+type Messages = HashMap<(u64, u64), Recorded>;
+
+impl Page {
+    pub(crate) async fn find(
+        site: &Site,
+        actor: &Actor,
+        index: &Index,
+        mut request: Request,
+    ) -> Result<Self, Refusal> {
+        let mut page = Self { hits: Vec::new(), next: None, complete: true };
+        let (limit, begun) = (request.limit, Instant::now());
+        // One more tells whether a next page exists.
+        request.limit += 1;
+        let mut request = Arc::new(request);
+        for _ in (0..ROUNDS_MAX).take_while(|_| begun.elapsed() < OWNER_TIMEOUT * 2) {
+            if request.scope.is_empty() || request.query.clauses.is_empty() {
+                return Ok(page);
+            }
+            let ranks = index.search(Arc::clone(&request)).await?;
+            let is_last = ranks.len() < request.limit;
+            let (messages, refused) = read(site, actor, &request, &ranks).await;
+            for (tag, code) in refused {
+                page.complete &= matches!(code, ErrorCode::NotAMember | ErrorCode::NotFound);
+                Arc::make_mut(&mut request).scope.remove(&tag);
+            }
+            let wanted = Arc::clone(&request);
+            let verified = tokio::task::spawn_blocking(move || verify(&wanted, &ranks, &messages));
+            for (rank, hit) in verified.await.map_err(|_| not_now())? {
+                if hit.is_some() && page.hits.len() == limit {
+                    return Ok(page.continued(&request));
+                }
+                page.hits.extend(hit);
+                Arc::make_mut(&mut request).after = Some(rank);
+            }
+            if is_last {
+                return Ok(page);
+            }
+        }
+        Ok(page.continued(&request))
+    }
+
+    fn continued(mut self, request: &Request) -> Self {
+        self.next = request.after.map(|after| after.cursor(request.order));
+        // Every rank so far was refused, so no cursor can name the place.
+        self.complete &= self.next.is_some();
+        self
+    }
+}
+
+/// The messages of these ranks, and the tags whose owners refused or were silent.
+async fn read(
+    site: &Site,
+    actor: &Actor,
+    request: &Request,
+    ranks: &[Rank],
+) -> (Messages, Vec<(u64, ErrorCode)>) {
+    let mut spans = BTreeMap::new();
+    for &Rank { tag, seq, .. } in ranks {
+        let Some(readable) = request.scope.get(&tag) else { continue };
+        let key = (tag, readable.conversation, seq / SEQS_PER_READ);
+        let (first, last) = spans.entry(key).or_insert((seq, seq));
+        (*first, *last) = (seq.min(*first), seq.max(*last));
+    }
+    let reads = spans.into_iter().map(|((tag, conversation, _), (first, last))| async move {
+        let (after, before) = (Some(first.saturating_sub(1)), Some(last + 1));
+        let query = Query::History { after, before, limit: SEQS_PER_READ as u16, notes: false };
+        let answer = timeout(OWNER_TIMEOUT, site.query(conversation, Some(actor.clone()), query));
+        (tag, answer.await.unwrap_or_else(|_| Err(not_now())))
+    });
+    let (mut found, mut refused) = (Messages::new(), Vec::new());
+    for (tag, answer) in join_all(reads).await {
+        if let Ok(Answer::History { messages, .. }) = answer {
+            let keyed = |change: Recorded| Some(((tag, change.event.message()?.seq), change));
+            found.extend(messages.into_iter().filter_map(keyed));
+        } else {
+            refused.push((tag, answer.err().map_or(ErrorCode::Internal, |refusal| refusal.code)));
+        }
+    }
+    (found, refused)
+}
+
+/// Leaves out the ranks of refused conversations: even a cursor would tell that they match.
+fn verify(request: &Request, ranks: &[Rank], messages: &Messages) -> Vec<(Rank, Option<Hit>)> {
+    let readable = ranks.iter().filter(|rank| request.scope.contains_key(&rank.tag));
+    readable.map(|rank| (*rank, hit(request, *rank, messages))).collect()
+}
+
+/// Checks every condition again. After a fork the seq may name another message.
+fn hit(request: &Request, rank: Rank, messages: &Messages) -> Option<Hit> {
+    let change = messages.get(&(rank.tag, rank.seq))?;
+    let message = change.event.message().filter(|message| !message.is_deleted())?;
+    let is_wanted = message.seq >= request.scope.get(&rank.tag)?.from_seq
+        && request.sent_ms.contains(&change.ts_ms)
+        && request.sender.as_ref().is_none_or(|sender| *sender == message.sender)
+        && !request.blocked.contains(&message.sender);
+    let text = message.draft.body.text().filter(|_| is_wanted)?;
+    Some(Hit {
+        conversation_id: change.conversation,
+        seq: message.seq,
+        sender: message.sender.clone(),
+        ts_ms: change.ts_ms,
+        snippet: Snippet::new(text, &request.query.find(text)?),
+    })
+}

@@ -1,0 +1,166 @@
+//! The meaning of `q`: words, `"phrases"` and `prefixes*`. A message must have all of them.
+
+use std::ops::Range;
+
+use wire::ErrorCode;
+use wire::command::Refusal;
+
+use crate::words::{self, Language, Word};
+
+const CHARS_MAX: usize = 256;
+const CLAUSES_MAX: usize = 32;
+/// A shorter prefix would expand to much of the index. It counts as a word.
+const PREFIX_CHARS_MIN: usize = 2;
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Clause {
+    /// This word, its stem, or a word with this stem.
+    Word {
+        text: String,
+        stem: String,
+    },
+    /// One or more words, exactly and in this order.
+    Phrase(Vec<String>),
+    Prefix(String),
+}
+
+#[derive(Clone, Debug)]
+pub struct Query {
+    pub(crate) clauses: Vec<Clause>,
+    language: Language,
+}
+
+impl Query {
+    /// No character is a syntax error: an open quote ends with the text.
+    ///
+    /// # Errors
+    /// `bad_request` when the text is empty or too long.
+    pub fn parse(text: &str, language: Language) -> Result<Self, Refusal> {
+        let refused = || {
+            let why = format!("q has 1 to {CHARS_MAX} characters, and at most {CLAUSES_MAX} words");
+            Refusal::new(ErrorCode::BadRequest, why)
+        };
+        if text.trim().is_empty() || text.chars().count() > CHARS_MAX {
+            return Err(refused());
+        }
+        let mut clauses = Vec::new();
+        // Phones type curly quotes.
+        for (n, part) in text.split(['"', '“', '”', '„']).enumerate() {
+            if n % 2 == 1 {
+                clauses.extend(phrase(words::split(part, language)));
+            } else {
+                clauses.extend(part.split_whitespace().flat_map(|it| unquoted(it, language)));
+            }
+        }
+        if clauses.len() > CLAUSES_MAX { Err(refused()) } else { Ok(Self { clauses, language }) }
+    }
+
+    /// Each of these phrases adds one to the score of a message: every word in the form that was
+    /// typed, and all of them in a row.
+    pub(crate) fn boosts(&self) -> Vec<Vec<String>> {
+        let typed = self.clauses.iter().filter_map(|clause| match clause {
+            Clause::Word { text, .. } | Clause::Prefix(text) => Some(vec![text.clone()]),
+            Clause::Phrase(_) => None,
+        });
+        let mut boosts: Vec<Vec<String>> = typed.collect();
+        if boosts.len() > 1 {
+            boosts.push(boosts.concat());
+        }
+        boosts.sort();
+        boosts.dedup();
+        boosts
+    }
+
+    /// The bytes that match, ascending and without overlap. None unless every clause matches.
+    pub(crate) fn find(&self, text: &str) -> Option<Vec<Range<usize>>> {
+        let words = words::split(text, self.language);
+        let mut found = Vec::new();
+        for clause in &self.clauses {
+            let before = found.len();
+            let runs = words.windows(clause.word_count()).filter(|run| clause.matches(run));
+            found.extend(runs.map(|run| run[0].bytes.start..run[run.len() - 1].bytes.end));
+            if found.len() == before {
+                return None;
+            }
+        }
+        found.sort_by_key(|bytes| bytes.start);
+        found.dedup_by(|next, kept| {
+            let overlaps = next.start <= kept.end;
+            if overlaps {
+                kept.end = kept.end.max(next.end);
+            }
+            overlaps
+        });
+        Some(found)
+    }
+}
+
+impl Clause {
+    fn word_count(&self) -> usize {
+        match self {
+            Self::Word { .. } | Self::Prefix(_) => 1,
+            Self::Phrase(words) => words.len(),
+        }
+    }
+
+    fn matches(&self, run: &[Word]) -> bool {
+        let first = &run[0];
+        match self {
+            Self::Word { text, stem } => {
+                first.text == *text || first.text == *stem || first.stem.as_ref() == Some(stem)
+            }
+            Self::Phrase(words) => run.iter().map(|word| &word.text).eq(words),
+            Self::Prefix(prefix) => first.text.starts_with(prefix),
+        }
+    }
+}
+
+fn phrase(words: Vec<Word>) -> Option<Clause> {
+    (!words.is_empty()).then(|| Clause::Phrase(words.into_iter().map(|word| word.text).collect()))
+}
+
+/// Several words without a space between them, as in `example.org`, are a phrase.
+fn unquoted(text: &str, language: Language) -> impl Iterator<Item = Clause> + use<> {
+    let mut words = words::split(text, language);
+    let prefix =
+        words.pop_if(|last| text.ends_with('*') && last.text.chars().count() >= PREFIX_CHARS_MIN);
+    let rest = match <[Word; 1]>::try_from(words) {
+        Ok([Word { text, stem, .. }]) => {
+            Some(Clause::Word { stem: stem.unwrap_or_else(|| text.clone()), text })
+        }
+        Err(words) => phrase(words),
+    };
+    rest.into_iter().chain(prefix.map(|word| Clause::Prefix(word.text)))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn found(q: &str, text: &str) -> Option<String> {
+        let found = Query::parse(q, Language::default()).unwrap().find(text)?;
+        Some(found.into_iter().map(|bytes| &text[bytes]).collect::<Vec<_>>().join("|"))
+    }
+
+    #[test]
+    fn a_message_must_match_every_clause() {
+        let text = "The Dogs were running home";
+        assert_eq!(found("runs dog ho*", text).unwrap(), "Dogs|running|home");
+        assert_eq!(found("dog cat", text), None);
+        assert_eq!(found("h*", text), None);
+    }
+
+    #[test]
+    fn a_phrase_is_exact_and_overlapping_matches_are_one() {
+        assert_eq!(found("“big dogs” dog big", "big, dogs").unwrap(), "big, dogs");
+        assert_eq!(found("\"big dog", "big dogs"), None);
+        assert_eq!(found("本日", "日本語"), None);
+    }
+
+    #[test]
+    fn an_empty_or_long_query_is_refused() {
+        for q in [" ".to_owned(), "a".repeat(257), "a ".repeat(33)] {
+            assert!(Query::parse(&q, Language::default()).is_err(), "{q}");
+        }
+    }
+}

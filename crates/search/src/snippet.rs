@@ -1,0 +1,56 @@
+//! The part of a message that a hit shows.
+
+use std::ops::Range;
+
+use serde::Serialize;
+
+const CHARS_MAX: usize = 200;
+/// Characters before the first match, when the beginning is cut off.
+const LEAD_CHARS: usize = 40;
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Snippet {
+    snippet: String,
+    /// From, and up to but not including, in UTF-16 code units.
+    highlights: Vec<[usize; 2]>,
+}
+
+impl Snippet {
+    /// `matches` are bytes of the text, ascending.
+    pub(crate) fn new(text: &str, matches: &[Range<usize>]) -> Self {
+        let back = |from: usize, chars: usize| {
+            text[..from].char_indices().nth_back(chars - 1).map_or(0, |(at, _)| at)
+        };
+        let first = matches.first().map_or(0, |first| first.start);
+        let mut start = back(first, LEAD_CHARS).min(back(text.len(), CHARS_MAX));
+        if start > 0 {
+            start += text[start..first].find(' ').map_or(0, |space| space + 1);
+        }
+        let end = text[start..].char_indices().nth(CHARS_MAX).map_or(text.len(), |it| start + it.0);
+        let units = |byte: usize| text[start..byte.min(end)].encode_utf16().count();
+        let shown = matches.iter().take_while(|bytes| bytes.start < end);
+        let highlights = shown.map(|bytes| [units(bytes.start), units(bytes.end)]).collect();
+        Self { snippet: text[start..end].to_owned(), highlights }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn highlights_count_utf16_units_of_the_snippet_wherever_the_match_is() {
+        for (before, after) in [(0, 0), (30, 0), (0, 500), (500, 0), (500, 500)] {
+            let text = format!("{}lamp{} lamp", "😀é ".repeat(before), " 語".repeat(after));
+            let matches: Vec<_> = text.match_indices("lamp").map(|(at, _)| at..at + 4).collect();
+            let Snippet { snippet, highlights } = Snippet::new(&text, &matches);
+            assert_eq!(snippet == text, before + after < 100);
+            assert!(snippet.chars().count() <= CHARS_MAX);
+            assert_eq!(highlights.len(), if after == 0 { 2 } else { 1 });
+            let units: Vec<u16> = snippet.encode_utf16().collect();
+            for [from, to] in highlights {
+                assert_eq!(String::from_utf16(&units[from..to]).unwrap(), "lamp");
+            }
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! A user who talks and searches at one edge.
+
+use hearth_stories::eventually;
+use hearth_stories::http::{self, Answer};
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+pub(super) struct User {
+    pub(super) edge: String,
+    pub(super) token: String,
+}
+
+impl User {
+    pub(super) fn at(mesh: &Mesh, region: &str, tenant: &str, name: &str) -> Self {
+        Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
+    }
+
+    pub(super) async fn ask(&self, method: &str, path: &str, body: &Value) -> Answer {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        http::request(method, &self.edge, path, Some(&self.token), body).await.unwrap()
+    }
+
+    /// Repeats a request that is refused for now.
+    pub(super) async fn must(&self, method: &str, path: &str, body: Value) -> Value {
+        let ask =
+            || async { Some(self.ask(method, path, &body).await).filter(|it| it.status != 503) };
+        let answer = eventually(path, ask).await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
+        answer.body
+    }
+
+    pub(super) async fn create(&self, path: &str, wish: Value) -> String {
+        self.must("POST", path, wish).await["conversation_id"].as_str().unwrap().to_owned()
+    }
+
+    pub(super) async fn group(&self, members: &[&str]) -> String {
+        self.create("/v1/groups", json!({"name": "talk", "members": members})).await
+    }
+
+    /// Returns the ack once its millisecond has passed: the next message is newer.
+    pub(super) async fn say(&self, to: &str, text: &str) -> Value {
+        let message = json!({"conversation_id": to, "client_msg_id": name(), "body": text});
+        let ack = self.must("POST", "/v1/messages", message).await;
+        let sent_ms = u128::from(ack["ts_ms"].as_u64().unwrap());
+        let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
+        eventually("the next millisecond", || async { (now_ms() > sent_ms + 1).then_some(()) })
+            .await;
+        ack
+    }
+
+    pub(super) async fn edit(&self, group: &str, ack: &Value, text: &str) {
+        let path = format!("/v1/conversations/{group}/messages/{}", ack["seq"]);
+        self.must("PATCH", &path, json!({"client_msg_id": name(), "body": text})).await;
+    }
+
+    pub(super) async fn delete(&self, group: &str, ack: &Value) {
+        let path = format!("/v1/conversations/{group}/messages/{}", ack["seq"]);
+        self.must("DELETE", &format!("{path}?client_msg_id={}", name()), Value::Null).await;
+    }
+
+    /// Further parameters follow the first `&`.
+    pub(super) async fn search(&self, q: &str) -> Answer {
+        let (q, rest) = q.split_at(q.find('&').unwrap_or(q.len()));
+        let q: String = q.bytes().map(|byte| format!("%{byte:02X}")).collect();
+        http::get(&self.edge, &format!("/v1/search?q={q}{rest}"), &self.token).await
+    }
+
+    /// The first complete answer.
+    pub(super) async fn page(&self, q: &str) -> Value {
+        eventually(&format!("a complete answer to {q}"), || async {
+            let answer = self.search(q).await;
+            assert!([200, 503].contains(&answer.status), "{q}: {}", answer.body);
+            (answer.body["complete"] == true).then_some(answer.body)
+        })
+        .await
+    }
+
+    /// Waits for these hits, in this order. Any other hit fails at once.
+    pub(super) async fn finds(&self, q: &str, wanted: &[&str]) -> Value {
+        eventually(&format!("{wanted:?} for {q}"), || async {
+            let page = self.page(q).await;
+            assert!(snippets(&page).iter().all(|it| wanted.contains(it)), "{q}: {page}");
+            assert!(page["next"].is_null(), "{q}: {page}");
+            (snippets(&page) == wanted).then_some(page)
+        })
+        .await
+    }
+}
+
+pub(super) fn snippets(page: &Value) -> Vec<&str> {
+    let hits = page["hits"].as_array().into_iter().flatten();
+    hits.map(|hit| hit["snippet"].as_str().unwrap()).collect()
+}
+
+fn name() -> String {
+    rand::random::<u64>().to_string()
+}
