@@ -768,6 +768,153 @@ paths:
   # media
   # hooks
   # moderation
+  /v1/reports:
+    post:
+      operationId: createReport
+      tags: [moderation]
+      summary: Report a message that the caller may read
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateReport" }
+      responses:
+        "201":
+          description: Moderators have it, with a copy of the message. A repeat has the same id.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ReportCreated" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/reports:
+    get:
+      operationId: readReports
+      tags: [moderation]
+      summary: Reports, newest first (moderators)
+      parameters:
+        - { name: state, in: query, schema: { type: string, enum: [open, resolved] } }
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
+        - { name: cursor, in: query, schema: { type: string } }
+      responses:
+        "200":
+          description: A page. With `state` it may be empty before the end.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ReportPage" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/reports/{id}:
+    post:
+      operationId: resolveReport
+      tags: [moderation]
+      summary: Act on a report (moderators)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/ResolveReport" }
+      responses:
+        "200":
+          description: The report after the action.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/ReportView" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/reports/{id}/evidence:
+    delete:
+      operationId: eraseEvidence
+      tags: [moderation]
+      summary: Erase the evidence of a report (tenant admins)
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
+      responses:
+        "204":
+          description: The report stays without it.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/suspensions:
+    get:
+      operationId: readSuspensions
+      tags: [moderation]
+      summary: The suspensions in force (moderators)
+      responses:
+        "200":
+          description: All of them.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SuspensionList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/suspensions/{user}:
+    put:
+      operationId: suspendUser
+      tags: [moderation]
+      summary: Suspend a user (moderators)
+      parameters:
+        - $ref: "#/components/parameters/UserId"
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/SuspendUser" }
+      responses:
+        "200":
+          description: Every edge keeps them out within about 3 s.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Suspension" }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: liftSuspension
+      tags: [moderation]
+      summary: Lift a suspension (moderators)
+      parameters:
+        - $ref: "#/components/parameters/UserId"
+      responses:
+        "204":
+          description: Every edge admits them within about 3 s.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/rules:
+    get:
+      operationId: readRules
+      tags: [moderation]
+      summary: The automatic rules (tenant admins)
+      responses:
+        "200":
+          description: All of them.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RuleList" }
+        default: { $ref: "#/components/responses/Problem" }
+    put:
+      operationId: setRules
+      tags: [moderation]
+      summary: Replace the automatic rules (tenant admins)
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/RuleList" }
+      responses:
+        "200":
+          description: They apply to every later message and edit.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/RuleList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/moderation/audit:
+    get:
+      operationId: readAudit
+      tags: [moderation]
+      summary: The audit stream, newest first (moderators)
+      parameters:
+        - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
+        - { name: cursor, in: query, schema: { type: string } }
+      responses:
+        "200":
+          description: A page.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AuditPage" }
+        default: { $ref: "#/components/responses/Problem" }
   # admin
   /healthz:
     servers: &admin
@@ -2006,3 +2153,156 @@ components:
     # media
     # hooks
     # moderation
+    CreateReport:
+      type: object
+      additionalProperties: false
+      required: [conversation_id, seq, reason]
+      properties:
+        conversation_id: { $ref: "#/components/schemas/ConversationId" }
+        seq: { type: integer, minimum: 1, maximum: 18446744073709551615 }
+        reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
+        note: { type: [string, "null"], maxLength: 2048 }
+    ReportCreated:
+      type: object
+      required: [report_id]
+      properties:
+        report_id: { type: string }
+    ResolveReport:
+      type: object
+      additionalProperties: false
+      required: [action]
+      properties:
+        action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
+        reason: { type: [string, "null"], maxLength: 256, description: The suspended user sees it. }
+        duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
+    ReportPage:
+      type: object
+      required: [reports, next]
+      properties:
+        reports: { type: array, items: { $ref: "#/components/schemas/ReportView" } }
+        next: { type: [string, "null"] }
+    ReportView:
+      type: object
+      required: [report_id, state, conversation_id, seq, sender, reason, ts_ms, actions]
+      properties:
+        report_id: { type: string }
+        state: { type: string, enum: [open, resolved] }
+        conversation_id: { $ref: "#/components/schemas/ConversationId" }
+        seq: { type: integer }
+        sender: { type: string }
+        reason: { type: string, description: "The reporter's, or the name of the rule." }
+        ts_ms: { type: integer }
+        actions: { type: array, items: { $ref: "#/components/schemas/ReportDecision" } }
+        reporter: { type: string }
+        verdict: { type: string, enum: [flag, hold, delete] }
+        note: { type: string }
+        message: { $ref: "#/components/schemas/MessageCopy" }
+        context: { type: array, items: { $ref: "#/components/schemas/MessageCopy" } }
+    ReportDecision:
+      type: object
+      required: [action, by, ts_ms]
+      properties:
+        action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
+        by: { type: string }
+        ts_ms: { type: integer }
+    MessageCopy:
+      type: object
+      required: [seq, sender, ts_ms, body]
+      properties:
+        seq: { type: integer }
+        sender: { type: string }
+        ts_ms: { type: integer }
+        body: { type: string }
+        reply_to: { type: integer }
+        thread: { type: integer }
+        mentions: { type: array, items: { type: string } }
+        meta_json: { type: string }
+        media_ids: { type: array, items: { type: string } }
+    SuspendUser:
+      type: object
+      additionalProperties: false
+      required: [reason]
+      properties:
+        reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
+        duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
+    Suspension:
+      type: object
+      required: [user_id, reason, by, ts_ms, permanent]
+      properties:
+        user_id: { type: string }
+        reason: { type: string }
+        by: { type: string }
+        ts_ms: { type: integer }
+        permanent: { type: boolean }
+        until_ms: { type: integer }
+    SuspensionList:
+      type: object
+      required: [suspensions]
+      properties:
+        suspensions: { type: array, items: { $ref: "#/components/schemas/Suspension" } }
+    RuleList:
+      type: object
+      additionalProperties: false
+      required: [rules]
+      properties:
+        rules: { type: array, maxItems: 32, items: { $ref: "#/components/schemas/Rule" } }
+    Rule:
+      type: object
+      additionalProperties: false
+      required: [name, action, when]
+      properties:
+        name: { type: string, minLength: 1, maxLength: 64 }
+        action: { type: string, enum: [flag, hold, delete] }
+        when: { $ref: "#/components/schemas/RuleCondition" }
+    RuleCondition:
+      oneOf:
+        - { $ref: "#/components/schemas/WordsCondition" }
+        - { $ref: "#/components/schemas/LinksCondition" }
+        - { $ref: "#/components/schemas/RateCondition" }
+        - { $ref: "#/components/schemas/ClassifierCondition" }
+    WordsCondition:
+      type: object
+      additionalProperties: false
+      required: [kind, words]
+      properties:
+        kind: { type: string, enum: [words] }
+        words: { type: array, items: { type: string } }
+    LinksCondition:
+      type: object
+      additionalProperties: false
+      required: [kind]
+      properties:
+        kind: { type: string, enum: [links] }
+        deny: { type: array, items: { type: string } }
+        allow: { type: array, items: { type: string } }
+    RateCondition:
+      type: object
+      additionalProperties: false
+      required: [kind, messages, window_s]
+      properties:
+        kind: { type: string, enum: [rate] }
+        messages: { type: integer, minimum: 1, maximum: 100 }
+        window_s: { type: integer, minimum: 1, maximum: 3600 }
+    ClassifierCondition:
+      type: object
+      additionalProperties: false
+      required: [kind, url, threshold]
+      properties:
+        kind: { type: string, enum: [classifier] }
+        url: { type: string }
+        threshold: { type: number, minimum: 0, maximum: 1 }
+        token: { type: string }
+    AuditPage:
+      type: object
+      required: [entries, next]
+      properties:
+        entries: { type: array, items: { $ref: "#/components/schemas/AuditEntry" } }
+        next: { type: [string, "null"] }
+    AuditEntry:
+      type: object
+      required: [ts_ms, action, detail]
+      properties:
+        ts_ms: { type: integer }
+        action: { type: string }
+        detail: { type: object, additionalProperties: true }
+        by: { type: string }

@@ -17,6 +17,7 @@ pub(crate) mod proxies;
 mod requests;
 pub(crate) mod residency;
 pub(crate) mod spent;
+pub(crate) mod standing;
 pub(crate) mod storm;
 mod tickets;
 pub(crate) mod tls;
@@ -69,12 +70,12 @@ pub(crate) enum Endpoint {
 }
 
 /// Checks the token of a request, then whether this edge may serve its tenant, then whether it
-/// serves anyone. A connection with a good token keeps its place.
+/// serves anyone, then the user's standing. A connection with a good token keeps its place.
 ///
 /// # Errors
 /// What to answer.
 pub(crate) async fn admit(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     endpoint: Endpoint,
     headers: &HeaderMap,
     extensions: &Extensions,
@@ -111,6 +112,7 @@ pub(crate) async fn admit(
     if endpoint == Endpoint::Api {
         shared.rates.take(&actor(&claims), Asked::Request)?;
     }
+    standing::check(shared, &claims.tenant, &claims.user).await?;
     Ok(claims)
 }
 
@@ -222,7 +224,7 @@ fn too_many_strangers() -> Refused {
 }
 
 async fn admit_stream(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     uri: &http::Uri,
     headers: &HeaderMap,
     extensions: &Extensions,

@@ -22,6 +22,7 @@ use std::sync::Arc;
 
 use crate::backfill;
 use crate::delivery::recipient::Listen;
+use crate::gate::standing;
 use crate::gate::storm::Start;
 use crate::places::Place;
 use crate::rates::Devices;
@@ -60,6 +61,7 @@ pub(crate) async fn begin(
     shared.region.note_opened(session);
     start::start(shared, session, listen).await;
     drop(permit);
+    standing::recheck(shared, session);
     shared.presences.begin(session);
 }
 

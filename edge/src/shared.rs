@@ -17,6 +17,7 @@ use crate::gate::addresses::Addresses;
 use crate::gate::issuers::Issuers;
 use crate::gate::proxies::Proxies;
 use crate::gate::spent::SpentTokens;
+use crate::gate::standing::Suspensions;
 use crate::gate::storm::Starts;
 use crate::gate::tls::Handshakes;
 use crate::memory::Budget;
@@ -44,6 +45,8 @@ pub(crate) struct Shared {
     /// What comes from each address.
     pub(crate) addresses: Arc<Addresses>,
     pub(crate) issuers: Issuers,
+    /// The users whom moderators keep out.
+    pub(crate) suspensions: Suspensions,
     /// The chat page.
     pub(crate) web: assets::Bundle,
     pub(crate) edges: EdgeUrls,
@@ -116,6 +119,7 @@ impl Shared {
             region: Arc::new(Region::new(&node, &world, &regional)),
             rates: Rates::new(&world),
             places: Arc::default(),
+            suspensions: Suspensions::default(),
             spent: SpentTokens::default(),
             pages: Flights::default(),
             used_tickets: UsedTickets::default(),

@@ -6,18 +6,24 @@
 //! | [`site`] | the node around a service: the world, the store, the owners of conversations |
 //! | [`table`] | its durable state, in the shard log of the tenant's zone |
 //! | [`cache`] | what it remembers of that for a moment |
+//! | [`journal`] | a list that outgrows one table |
+//! | [`audit`] | the journal of who did what |
+//! | [`suspensions`] | the users whom no edge admits |
 //! | [`call`] | the requests that edges pass on to it |
 //! | [`server`] | accepts these, within the zone rule and fair bounds |
 //! | [`egress`] | its only way out over HTTP |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+pub mod audit;
 pub mod cache;
 pub mod call;
 pub mod egress;
+pub mod journal;
 mod owners;
 pub mod server;
 pub mod site;
+pub mod suspensions;
 pub mod table;
 
 use std::sync::Arc;

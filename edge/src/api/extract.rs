@@ -44,7 +44,7 @@ impl FromRequestParts<Arc<Shared>> for User {
 }
 
 impl User {
-    async fn admit(parts: &Parts, shared: &Shared) -> Result<Self, Refused> {
+    async fn admit(parts: &Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
         let claims = gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
         Ok(Self { actor: gate::actor(&claims), claims })
     }

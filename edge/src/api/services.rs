@@ -57,4 +57,9 @@ fn moderation() -> Routes {
         .route("/v1/reports", post(to("report")))
         .route("/v1/moderation/reports", get(to("reports")))
         .route("/v1/moderation/reports/{id}", post(to("resolve")))
+        .route("/v1/moderation/reports/{id}/evidence", delete(to("erase_evidence")))
+        .route("/v1/moderation/suspensions", get(to("suspensions")))
+        .route("/v1/moderation/suspensions/{user}", put(to("suspend")).delete(to("lift")))
+        .route("/v1/moderation/rules", get(to("rules")).put(to("set_rules")))
+        .route("/v1/moderation/audit", get(to("audit")))
 }

@@ -1,0 +1,128 @@
+//! A list of entries that outgrows one table, read newest first. The table `NAME` holds the number of
+//! the newest segment. Entries go into the table `NAME/NUMBER` until that is full.
+
+use std::fmt;
+use std::str::FromStr;
+
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use sha2::{Digest as _, Sha256};
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId};
+
+use crate::site::Site;
+use crate::table::Table;
+
+const HEAD_KEY: &str = "head";
+/// Keys count down from this time, so that a table lists the newest first.
+const TS_MS_MAX: u64 = (1 << 48) - 1;
+/// Hex digits: 12 of the time, 20 of the name's hash.
+const KEY_CHARS: usize = 32;
+
+/// The place of an entry. Its text has at most 43 of `0-9a-f-`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct EntryId {
+    segment: u32,
+    key: String,
+}
+
+impl fmt::Display for EntryId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}-{}", self.segment, self.key)
+    }
+}
+
+impl FromStr for EntryId {
+    type Err = Refusal;
+
+    fn from_str(text: &str) -> Result<Self, Refusal> {
+        let id = text.split_once('-').and_then(|(segment, key)| {
+            let is_key = key.len() == KEY_CHARS && key.bytes().all(|c| c.is_ascii_hexdigit());
+            is_key.then_some(Self { segment: segment.parse().ok()?, key: key.to_owned() })
+        });
+        id.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such entry"))
+    }
+}
+
+/// One journal of one tenant. Its methods fail as those of [`Table`] do, but it is never full.
+pub struct Journal<'a> {
+    site: &'a Site,
+    tenant: &'a TenantId,
+    name: &'static str,
+}
+
+impl<'a> Journal<'a> {
+    #[must_use]
+    pub fn new(site: &'a Site, tenant: &'a TenantId, name: &'static str) -> Self {
+        Self { site, tenant, name }
+    }
+
+    /// Adds an entry. The same time and name again change nothing, unless a segment began meanwhile.
+    pub async fn append<T>(&self, ts_ms: u64, name: &str, value: &T) -> Result<EntryId, Refusal>
+    where
+        T: Clone + Serialize + DeserializeOwned,
+    {
+        let mut id = EntryId { segment: self.head().await?, key: key(ts_ms, name) };
+        loop {
+            match self.update(&id, |old: Option<T>| Ok(old.or_else(|| Some(value.clone())))).await {
+                Err(refusal) if refusal.code == ErrorCode::QuotaExceeded => id.segment += 1,
+                written => return written.map(|_| id),
+            }
+            let raise = |head: Option<u32>| Ok(head.max(Some(id.segment)));
+            self.site.table(self.tenant, self.name).update(HEAD_KEY, raise).await?;
+        }
+    }
+
+    pub async fn get<T: DeserializeOwned>(&self, id: &EntryId) -> Result<Option<T>, Refusal> {
+        self.segment(id.segment).get(&id.key).await
+    }
+
+    /// See [`Table::update`].
+    pub async fn update<T: Serialize + DeserializeOwned>(
+        &self,
+        id: &EntryId,
+        change: impl FnMut(Option<T>) -> Result<Option<T>, Refusal>,
+    ) -> Result<Option<T>, Refusal> {
+        Box::pin(self.segment(id.segment).update(&id.key, change)).await
+    }
+
+    pub async fn delete(&self, id: &EntryId) -> Result<(), Refusal> {
+        self.segment(id.segment).delete(&id.key).await
+    }
+
+    /// The entries that are older than `after`. It gives fewer than `limit` only at the end.
+    pub async fn page<T: DeserializeOwned>(
+        &self,
+        after: Option<&EntryId>,
+        mut limit: u16,
+    ) -> Result<Vec<(EntryId, T)>, Refusal> {
+        // A forged cursor must not start a walk over millions of empty segments.
+        let first = self.head().await?.min(after.map_or(u32::MAX, |after| after.segment));
+        let mut entries = Vec::new();
+        for segment in (0..=first).rev() {
+            let after = after.filter(|it| it.segment == segment).map(|it| it.key.as_str());
+            for (key, value) in self.segment(segment).page("", after, limit).await? {
+                entries.push((EntryId { segment, key }, value));
+                limit = limit.saturating_sub(1);
+            }
+            if limit == 0 {
+                break;
+            }
+        }
+        Ok(entries)
+    }
+
+    async fn head(&self) -> Result<u32, Refusal> {
+        Ok(self.site.table(self.tenant, self.name).get(HEAD_KEY).await?.unwrap_or(0))
+    }
+
+    fn segment(&self, number: u32) -> Table {
+        self.site.table(self.tenant, &format!("{}/{number}", self.name))
+    }
+}
+
+fn key(ts_ms: u64, name: &str) -> String {
+    let mut key = format!("{:012x}{:x}", TS_MS_MAX.saturating_sub(ts_ms), Sha256::digest(name));
+    key.truncate(KEY_CHARS);
+    key
+}

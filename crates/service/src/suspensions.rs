@@ -1,0 +1,73 @@
+//! The users of a tenant whom no edge admits. Edges poll the list through the moderation service, so
+//! it has no effect where that does not run.
+
+use serde::{Deserialize, Serialize};
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId, UserId};
+
+use crate::site::Site;
+use crate::table::Table;
+
+const USER_PREFIX: &str = "user/";
+const VERSION_KEY: &str = "version";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Suspension {
+    pub user_id: UserId,
+    /// The user sees it.
+    pub reason: String,
+    pub by: UserId,
+    pub ts_ms: u64,
+    /// None: until it is lifted.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub until_ms: Option<u64>,
+    /// Nobody can lift or shorten it. It revokes the token of a deleted bot.
+    pub permanent: bool,
+}
+
+impl Suspension {
+    #[must_use]
+    pub fn is_in_force(&self, now_ms: u64) -> bool {
+        self.until_ms.is_none_or(|until_ms| now_ms < until_ms)
+    }
+}
+
+/// Its methods fail as those of [`Table`] do. A change of a permanent suspension is a `conflict`.
+pub struct Suspensions(Table);
+
+impl Suspensions {
+    #[must_use]
+    pub fn of(site: &Site, tenant: &TenantId) -> Self {
+        Self(site.table(tenant, "suspensions"))
+    }
+
+    pub async fn suspend(&self, suspension: &Suspension) -> Result<(), Refusal> {
+        self.replace(&suspension.user_id, Some(suspension)).await
+    }
+
+    pub async fn lift(&self, user: &UserId) -> Result<(), Refusal> {
+        self.replace(user, None).await
+    }
+
+    /// Those in force, in the order of user ids.
+    pub async fn list(&self, now_ms: u64) -> Result<Vec<Suspension>, Refusal> {
+        let all = self.0.list::<Suspension>(USER_PREFIX).await?.into_iter();
+        Ok(all.map(|(_, it)| it).filter(|it| it.is_in_force(now_ms)).collect())
+    }
+
+    /// Changes after each change of the list; 0 before the first. Read it before the list.
+    pub async fn version(&self) -> Result<u64, Refusal> {
+        Ok(self.0.get(VERSION_KEY).await?.unwrap_or(0))
+    }
+
+    async fn replace(&self, user: &UserId, new: Option<&Suspension>) -> Result<(), Refusal> {
+        let change = |old: Option<Suspension>| {
+            if old.is_some_and(|old| old.permanent) && !new.is_some_and(|new| new.permanent) {
+                return Err(Refusal::new(ErrorCode::Conflict, "this suspension is permanent"));
+            }
+            Ok(new.cloned())
+        };
+        Box::pin(self.0.update(&format!("{USER_PREFIX}{user}"), change)).await?;
+        self.0.put(VERSION_KEY, &rand::random::<u64>()).await
+    }
+}
