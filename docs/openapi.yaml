@@ -971,7 +971,7 @@ paths:
                   node: { type: string, description: "Such as `eu-west/core/1`." }
                   id: { type: string, description: "The same inside and in its certificate, such as `r1/core/1`." }
                   region: { type: string }
-                  role: { type: string, enum: [core, edge] }
+                  role: { type: string, enum: [core, edge, worker] }
                   version: { type: string }
                   state: { type: string, enum: [starting, serving, draining, drained, ending, killed] }
                   draining: { type: boolean, description: "It gives away what it has, or has done so." }

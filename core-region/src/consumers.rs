@@ -7,6 +7,7 @@
 //! the owner publishes into a ring and goes on. The core names no consumer; whoever assembles it
 //! hands over a [`Consumers`].
 
+mod detached;
 pub(crate) mod inbox_notifier;
 pub(crate) mod runner;
 
@@ -221,6 +222,11 @@ impl Consumers {
     pub fn and(mut self, others: Self) -> Self {
         self.makes.extend(others.makes);
         self
+    }
+
+    /// Each one alone, with its name.
+    pub fn each(&self) -> impl Iterator<Item = (&'static str, Self)> {
+        self.makes.iter().map(|make| (make().name(), Self { makes: vec![make.clone()] }))
     }
 
     /// The names of their cursors.

@@ -11,6 +11,7 @@ pub(crate) mod log_tail;
 mod pages;
 pub(crate) mod relay;
 pub(crate) mod replay;
+pub(crate) mod stored_log;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;

@@ -33,6 +33,7 @@ mod status;
 pub use crate::core::{Core, CoreOptions};
 pub use consumers::inbox_notifier::InboxNotifier;
 pub use consumers::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
+pub use feed::stored_log::{Followed, follow};
 pub use limits::Limits;
 pub use replication::failover::{FailoverError, FailoverReport, ShardLossEstimate};
 pub use status::{ConsumerStatus, CoreStatus, FollowerStatus, ShardStatus, Stage};

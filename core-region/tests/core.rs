@@ -23,6 +23,7 @@ mod core {
     mod replica;
     mod restart;
     mod store_shim;
+    mod stored_log;
     mod takeover;
     mod trims;
 }

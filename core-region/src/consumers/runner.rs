@@ -13,7 +13,7 @@ use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use node::{Backoff, Tasks};
-use wire::Position;
+use wire::{Position, ShardId};
 
 use super::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Make};
 use crate::feed::log_tail::{CommittedLog, LogTail, Next, Page};
@@ -34,6 +34,20 @@ pub(crate) fn start(
     limits: &Limits,
     tasks: &Tasks,
 ) {
+    for runner in all(consumers, log, shard_client, Some(progress), limits) {
+        tasks.spawn("consumer", runner);
+    }
+}
+
+/// A future for each consumer, which runs it until the term is over.
+pub(super) fn all(
+    consumers: &Consumers,
+    log: &CommittedLog,
+    shard_client: &ShardClient,
+    progress: Option<&Arc<Progress>>,
+    limits: &Limits,
+) -> Vec<BoxFuture<'static, ()>> {
+    let mut runners = Vec::new();
     for make in &consumers.makes {
         let name = make().name();
         let runner = Runner {
@@ -46,16 +60,17 @@ pub(crate) fn start(
                 projected: log.projected.clone(),
                 shard_client: shard_client.clone(),
             },
-            progress: progress.clone(),
+            progress: progress.cloned(),
             frames_open_max: limits.consumer_frames_open.max(1),
-            lag: metrics::gauge!(
-                "hearth_consumer_lag_frames",
-                "consumer" => name,
-                "shard" => log.shard.to_string()
-            ),
+            lag: lag_gauge(name, log.shard),
         };
-        tasks.spawn("consumer", runner.run());
+        runners.push(runner.run().boxed());
     }
+    runners
+}
+
+pub(super) fn lag_gauge(name: &'static str, shard: ShardId) -> metrics::Gauge {
+    metrics::gauge!("hearth_consumer_lag_frames", "consumer" => name, "shard" => shard.to_string())
 }
 
 struct Runner {
@@ -63,7 +78,8 @@ struct Runner {
     make: Make,
     log: CommittedLog,
     context: ConsumerContext,
-    progress: Arc<Progress>,
+    /// None outside the owner.
+    progress: Option<Arc<Progress>>,
     frames_open_max: usize,
     lag: metrics::Gauge,
 }
@@ -144,7 +160,9 @@ impl Runner {
         let lag = self.log.committed.borrow().0.saturating_sub(cursor.slot.0);
         self.lag.set(lag as f64);
         let is_failing = failed_at.is_some_and(|at| cursor <= at);
-        self.progress.consumer(self.name, lag, is_failing);
+        if let Some(progress) = &self.progress {
+            progress.consumer(self.name, lag, is_failing);
+        }
     }
 }
 

@@ -13,6 +13,7 @@ use conversation::consumer::{Consumer, Then};
 use conversation::log::{LogFrame, LogFrameError};
 use conversation::rebuild::Gap;
 use conversation::shard::Starts;
+use futures_util::FutureExt as _;
 use smol_str::SmolStr;
 use store::{Mark, Store, StoreError};
 use tokio::sync::broadcast::error::RecvError;
@@ -47,6 +48,8 @@ pub(crate) struct CommittedLog {
     /// Cancelled when the term is over.
     pub(crate) over: CancellationToken,
     pub(crate) store: Arc<dyn Store>,
+    /// Another node serves the shard: every frame comes from the store, none through the ring.
+    pub(super) is_stored: bool,
     pages: Arc<Pages>,
     ring: broadcast::WeakSender<Arc<LogFrame>>,
 }
@@ -75,6 +78,7 @@ impl Publisher {
             projected,
             over: over.clone(),
             store,
+            is_stored: false,
             pages: Arc::default(),
             ring: ring.downgrade(),
         };
@@ -91,7 +95,8 @@ impl Publisher {
 /// One that follows a [`CommittedLog`], at its own pace, with a durable cursor.
 pub(crate) struct LogTail {
     pub(crate) log: CommittedLog,
-    mark: Mark,
+    /// None: the follower keeps its cursor itself.
+    mark: Option<Mark>,
     consumer: Consumer,
     written: Option<Position>,
     /// Since when the next row is committed and not in the log.
@@ -131,12 +136,25 @@ impl LogTail {
         // Subscribed before the cursor is read: nothing between the two is missed.
         let frames = log.ring.upgrade().map(|ring| ring.subscribe());
         let written = read_despite_damage(|| log.store.mark(log.shard, &mark)).await;
+        Self { mark: Some(mark), written, frames, ..Self::unnamed(log, written) }
+    }
+
+    /// From a cursor that the caller keeps. It reads pages only.
+    pub(super) fn unnamed(log: CommittedLog, cursor: Option<Position>) -> Self {
         let mut tick = tokio::time::interval(CURSOR_INTERVAL);
         tick.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let consumer = Consumer::new(None);
-        let mut tail =
-            Self { log, mark, consumer, written, missing_since: None, rebuild: None, frames, tick };
-        tail.go_to(written);
+        let mut tail = Self {
+            log,
+            mark: None,
+            consumer,
+            written: None,
+            missing_since: None,
+            rebuild: None,
+            frames: None,
+            tick,
+        };
+        tail.go_to(cursor);
         tail
     }
 
@@ -159,7 +177,9 @@ impl LogTail {
             // ring has dropped one.
             let behind = self.consumer.next_slot() < *self.log.committed.borrow_and_update();
             if room && behind && frames.is_empty() {
-                return Next::Behind;
+                // Under load a reader of the store is always behind.
+                let is_due = self.log.is_stored && self.tick.tick().now_or_never().is_some();
+                return if is_due { Next::WriteCursor } else { Next::Behind };
             }
             tokio::select! {
                 biased;
@@ -258,12 +278,13 @@ impl LogTail {
     /// Writes down that everything before `cursor` is done, unless that is known. A write that
     /// fails is made up for by the next one.
     pub(crate) async fn write_cursor(&mut self, cursor: Position) {
+        let Some(mark) = &self.mark else { return };
         if self.written.is_some_and(|written| written >= cursor) {
             return;
         }
-        match self.log.store.write_mark(self.log.shard, &self.mark, cursor).await {
+        match self.log.store.write_mark(self.log.shard, mark, cursor).await {
             Ok(()) => self.written = Some(cursor),
-            Err(error) => tracing::debug!(%error, mark = ?self.mark, "cursor not written"),
+            Err(error) => tracing::debug!(%error, ?mark, "cursor not written"),
         }
     }
 }

@@ -15,7 +15,7 @@ use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, NodeRole, ShardI
 #[must_use]
 pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
     match peer.role {
-        NodeRole::Core => {
+        NodeRole::Core | NodeRole::Worker => {
             world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&peer.region))
         }
         NodeRole::Edge => matches!(world.edge_serves(peer.region, shard.zone), Serve::Yes),
@@ -87,7 +87,7 @@ pub(crate) fn check(
     if let ToOwner::Query { conversation, .. } | ToOwner::Watch { conversation, .. } = frame
         && conversation.kind == ConversationKind::Registry
     {
-        cores_only(peer.role)?;
+        no_edges(peer.role)?;
     }
     match frame {
         ToOwner::Command { actor, conversation, command, .. } => {
@@ -98,7 +98,15 @@ pub(crate) fn check(
                     user_names(world, conversation, actor, command)
                 }
                 Command::Mesh(command) => {
-                    cores_only(peer.role)?;
+                    no_edges(peer.role)?;
+                    if peer.role == NodeRole::Worker
+                        && matches!(
+                            command,
+                            MeshCommand::Move { .. } | MeshCommand::AcceptTransfer { .. }
+                        )
+                    {
+                        return Err(refuse(ErrorCode::Forbidden, "a worker moves no conversation"));
+                    }
                     mesh_names(world, shard, conversation, actor, command)
                 }
                 Command::Unknown(unknown) => Err(unknown_type("a command", unknown)),
@@ -107,7 +115,7 @@ pub(crate) fn check(
         ToOwner::Query { actor, conversation, query, .. } => {
             belongs(world, shard, conversation)?;
             if matches!(query, Query::Entries { .. }) {
-                cores_only(peer.role)?;
+                no_edges(peer.role)?;
             }
             may_query(world, shard, conversation, actor.as_ref(), query)
         }
@@ -147,6 +155,10 @@ fn may_query(
             if !own =>
         {
             return Err(refuse(ErrorCode::BadRequest, "an inbox is asked of a user's own stream"));
+        }
+        // It belongs to no tenant.
+        (Query::Entries { .. }, _) if world.zone_table_id(shard.zone) == Some(*conversation) => {
+            return Ok(());
         }
         (Query::Receipts { .. }, None) => {
             return Err(refuse(ErrorCode::BadRequest, "receipts are read by members only"));
@@ -207,13 +219,13 @@ fn belongs(world: &World, shard: &ShardId, conversation: &ConversationId) -> Res
 fn edges_only(role: NodeRole, otherwise: &str) -> Result<(), Refusal> {
     match role {
         NodeRole::Edge => Ok(()),
-        NodeRole::Core => Err(refuse(ErrorCode::Forbidden, otherwise)),
+        NodeRole::Core | NodeRole::Worker => Err(refuse(ErrorCode::Forbidden, otherwise)),
     }
 }
 
-fn cores_only(role: NodeRole) -> Result<(), Refusal> {
+fn no_edges(role: NodeRole) -> Result<(), Refusal> {
     match role {
-        NodeRole::Core => Ok(()),
+        NodeRole::Core | NodeRole::Worker => Ok(()),
         NodeRole::Edge => Err(refuse(ErrorCode::Forbidden, "an edge may not ask this")),
     }
 }
@@ -280,6 +292,7 @@ fn mesh_names(
             tenant_lives_here(world, shard, actor)?;
             world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)
         }
+        MeshCommand::Write(_) if world.zone_table_id(shard.zone) == Some(*id) => true,
         MeshCommand::Write(write) => {
             tenant_lives_here(world, shard, actor)?;
             let own = world.user_stream_id(&actor.tenant, &actor.user);

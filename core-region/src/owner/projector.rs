@@ -61,6 +61,13 @@ pub(crate) struct Projected {
 }
 
 impl Projected {
+    /// With its other ends: how far the log is projected, and how far somebody wants it.
+    pub(crate) fn channel(start: Slot) -> (Self, watch::Sender<Slot>, watch::Receiver<Slot>) {
+        let (projected, slot) = watch::channel(start);
+        let (wanted, wanted_in) = watch::channel(start);
+        (Self { slot, wanted: Arc::new(wanted) }, projected, wanted_in)
+    }
+
     pub(crate) fn slot(&self) -> Slot {
         *self.slot.borrow()
     }
@@ -103,9 +110,7 @@ impl Projector {
         let (frames, frames_in) =
             mpsc::channel(limits.changes_unprojected + limits.frames_in_flight + 1);
         let (committed, committed_in) = watch::channel(start);
-        let (projected_out, slot) = watch::channel(start);
-        let (wanted, wanted_in) = watch::channel(start);
-        let projected = Projected { slot, wanted: Arc::new(wanted) };
+        let (projected, projected_out, wanted_in) = Projected::channel(start);
         let (finish, finish_in) = oneshot::channel();
         let here = (shard.durability == Durability::Region).then_some(region);
         let marks =

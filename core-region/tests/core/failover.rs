@@ -34,7 +34,7 @@ fn add(site: &mut Harness, core: &NodeId) {
 }
 
 /// Three regions with a core each; a single-region shard that lives in the first.
-async fn three() -> (Harness, ShardId) {
+pub(crate) async fn three() -> (Harness, ShardId) {
     in_world(THREE).await
 }
 
@@ -50,7 +50,7 @@ async fn in_world(world: &str) -> (Harness, ShardId) {
 }
 
 /// Waits until one core knows that the other lives, or does not.
-async fn notices(site: &Harness, by: &str, other: &str, is_alive: bool) {
+pub(crate) async fn notices(site: &Harness, by: &str, other: &str, is_alive: bool) {
     let (mesh, other) = (&site.cores[&node(by)].mesh, node(other));
     let knows = || mesh.membership().borrow().is_alive(&other) == is_alive;
     eventually("what became of a core to be noticed", || knows().then_some(())).await;
@@ -78,7 +78,7 @@ fn told(messages: &[Change]) -> Vec<(u64, String, bool)> {
 
 /// Waits until a region has every row before the slot that the core which serves the shard has
 /// acknowledged.
-async fn come_over(site: &Harness, from: &str, shard: ShardId, to: RegionId) {
+pub(crate) async fn come_over(site: &Harness, from: &str, shard: ShardId, to: RegionId) {
     let end = site.status(&node(from), &shard).committed;
     let store = site.store(to);
     let there = async {

@@ -28,7 +28,7 @@ fn of_class_region(site: &Harness) -> ShardId {
 
 /// Waits until everything that the owner has acknowledged is projected, and trims the log up to
 /// there, whoever still reads it: as a cluster does with rows that are old.
-async fn forget_log(site: &Harness, shard: ShardId) -> Position {
+pub(crate) async fn forget_log(site: &Harness, shard: ShardId) -> Position {
     let committed = site.status(&node("r1/core/1"), &shard).committed;
     let store = site.store(HOME);
     let checkpoint = async {

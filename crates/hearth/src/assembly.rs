@@ -1,6 +1,6 @@
-//! One node, of either kind, put together the same way whether it has a process of its own
+//! One node, of any kind, put together the same way whether it has a process of its own
 //! ([`crate::node_process`]) or shares one with the whole mesh ([`crate::up`]): its place in the
-//! mesh, and the core or the edge on it.
+//! mesh, and the core, edge or worker on it.
 
 mod verifier;
 
@@ -15,6 +15,7 @@ use edge::{Edge, EdgeOptions, EdgeUrls, Site};
 use mesh::{Mesh, MeshOptions};
 use node::console::Action;
 use serde_json::{Value, json};
+use service::Worker;
 use store::Store;
 use topology::World;
 use wire::{ConversationId, NodeId, NodeRole, TenantId, UserId};
@@ -41,6 +42,8 @@ pub(crate) struct Plan {
 pub(crate) enum PartPlan {
     Core(CorePlan),
     Edge(EdgePlan),
+    /// It has no use for the limits.
+    Worker(CorePlan),
 }
 
 /// What a core needs.
@@ -88,6 +91,7 @@ pub(crate) struct Node {
 pub(crate) enum Part {
     Core(Core),
     Edge(Edge),
+    Worker(Box<Worker>),
 }
 
 impl Node {
@@ -97,7 +101,7 @@ impl Node {
     /// When a socket cannot be bound or a certificate is refused.
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
         let Plan { world, mesh: mut options, part } = plan;
-        if let PartPlan::Core(core) = &part {
+        if let PartPlan::Core(core) | PartPlan::Worker(core) = &part {
             core.services.offer(&mut options.features);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
@@ -109,6 +113,10 @@ impl Node {
                 let consumers = consumers.with(InboxNotifier::of_core());
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
                 (Part::Core(Core::start(CoreOptions { limits, ..options })), Some(site.tasks))
+            }
+            PartPlan::Worker(CorePlan { store, services, .. }) => {
+                let (site, consumers) = services.start(world, mesh.clone(), store, net).await?;
+                (Part::Worker(Box::new(Worker::start(&site, &consumers))), Some(site.tasks))
             }
             PartPlan::Edge(EdgePlan { bind, edges, options }) => {
                 let listener =
@@ -129,6 +137,7 @@ impl Node {
         match &self.part {
             Part::Core(core) => core.drain().await,
             Part::Edge(edge) => edge.drain(spread).await,
+            Part::Worker(worker) => worker.drain().await,
         }
     }
 
@@ -137,6 +146,7 @@ impl Node {
         match &self.part {
             Part::Core(core) => core.undrain(),
             Part::Edge(edge) => edge.undrain(),
+            Part::Worker(worker) => worker.undrain(),
         }
         self.mesh.set_draining(false);
     }
@@ -146,6 +156,8 @@ impl Node {
         match &self.part {
             Part::Core(core) => core.stop(wait).await,
             Part::Edge(edge) => edge.stop(wait).await,
+            // It ends with its services.
+            Part::Worker(_) => {}
         }
         if let Some(services) = &self.services {
             services.stop(wait).await;
@@ -163,7 +175,7 @@ impl Node {
         region: &str,
         order: Failing,
     ) -> anyhow::Result<FailoverStatus> {
-        let Part::Core(core) = &self.part else { bail!("{} is an edge; ask a core", self.id) };
+        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
         let id = region_of(world, region)?.id;
         let decided = match order {
             Failing::Over { accept_loss } => core.fail_over(id, accept_loss).await,
@@ -210,7 +222,7 @@ impl Node {
         conversation: &str,
         region: &str,
     ) -> anyhow::Result<MoveStatus> {
-        let Part::Core(core) = &self.part else { bail!("{} is an edge; ask a core", self.id) };
+        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
         let id: ConversationId =
             conversation.parse().with_context(|| format!("{conversation:?}"))?;
         let to = region_of(world, region)?;
@@ -263,7 +275,7 @@ impl Node {
         tenant: &str,
         user: Option<&str>,
     ) -> anyhow::Result<EndedSessions> {
-        let Part::Edge(edge) = &self.part else { bail!("{} is a core; ask every edge", self.id) };
+        let Part::Edge(edge) = &self.part else { bail!("{} is no edge; ask every edge", self.id) };
         let tenant = TenantId::new(tenant)?;
         let user = user.map(UserId::new).transpose()?;
         let sessions = edge.end_sessions(&tenant, user.as_ref());
@@ -279,7 +291,7 @@ impl Node {
     /// Open sessions; for edges.
     pub(crate) fn sessions(&self) -> Option<u64> {
         match &self.part {
-            Part::Core(_) => None,
+            Part::Core(_) | Part::Worker(_) => None,
             Part::Edge(edge) => Some(edge.status().sessions as u64),
         }
     }
@@ -331,6 +343,7 @@ impl Node {
                 }
             }
             Part::Edge(edge) => panicked.extend(edge.status().panicked),
+            Part::Worker(_) => {}
         }
         troubles.extend(panicked.into_iter().map(panic_trouble));
         troubles

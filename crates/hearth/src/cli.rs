@@ -44,6 +44,7 @@ enum Command {
     Sim(sim::Options),
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
+    Worker(node_process::WorkerOptions),
     Admin(admin::Options),
 }
 
@@ -102,6 +103,7 @@ impl Cli {
             Command::Sim(options) => sim::run(options),
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
+            Command::Worker(options) => node_process::worker(&options),
             Command::Admin(options) => admin::run(options),
         }
     }

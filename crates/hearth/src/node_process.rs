@@ -1,4 +1,4 @@
-//! `hearth core` and `hearth edge`: one node of a real deployment, alone in its process.
+//! `hearth core`, `edge` and `worker`: one node of a real deployment, alone in its process.
 //!
 //! | module | what |
 //! |---|---|
@@ -89,6 +89,18 @@ pub(crate) struct EdgeOptions {
     config: PathBuf,
 }
 
+/// One worker of a real deployment: runs push, search, media, hooks or moderation outside the cores
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth admin config worker > worker.toml\n  hearth worker --config worker.toml\n\nSIGTERM \
+                        hands its shards to the other workers and ends it; a second one ends it at once."
+)]
+pub(crate) struct WorkerOptions {
+    /// The file that says who it is and where everything lies
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+}
+
 /// Runs until it is asked to end.
 ///
 /// # Errors
@@ -103,6 +115,19 @@ pub(crate) fn core(options: &CoreOptions) -> anyhow::Result<()> {
 /// When it cannot start, or was made to end at once.
 pub(crate) fn edge(options: &EdgeOptions) -> anyhow::Result<()> {
     run(Role::Edge(EdgeConfig::read(&options.config)?))
+}
+
+/// Runs until it is asked to end.
+///
+/// # Errors
+/// When it cannot start, or was made to end at once.
+pub(crate) fn worker(options: &WorkerOptions) -> anyhow::Result<()> {
+    let config = CoreConfig::read(&options.config)?;
+    if config.services.file.is_none() {
+        let file = options.config.display();
+        bail!("{file}: a worker needs services: add [services] file = \"services.toml\"");
+    }
+    run(Role::Worker(config))
 }
 
 fn run(role: Role) -> anyhow::Result<()> {
@@ -180,7 +205,7 @@ impl Process {
     fn new(role: Role) -> anyhow::Result<Self> {
         let site = Site::read(role.common(), role.node_role())?;
         let trust = match &role {
-            Role::Core(_) => None,
+            Role::Core(_) | Role::Worker(_) => None,
             Role::Edge(config) => {
                 tls::read(&config.edge, &site)?;
                 Some(TrustAnchors::load(&config.auth, &site)?)
@@ -231,6 +256,7 @@ impl Process {
         let net: Arc<dyn Net> = Arc::new(OsNet);
         let part = match &shared.role {
             Role::Core(config) => PartPlan::Core(self.core_plan(config).await?),
+            Role::Worker(config) => PartPlan::Worker(self.core_plan(config).await?),
             Role::Edge(config) => PartPlan::Edge(self.edge_plan(config)?),
         };
         let bind = site.mesh_bind(&shared.role.common().mesh);

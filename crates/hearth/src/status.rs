@@ -1,5 +1,7 @@
 //! `/status`: one shape for a node, in a process of its own and in `hearth up`.
 
+use std::collections::BTreeMap;
+
 use conversation::overload::Work;
 use core_region::Stage;
 use node::Readiness;
@@ -40,6 +42,9 @@ pub(crate) struct Status {
     /// The single-region shards of other regions that it replicates; for cores.
     #[serde(skip_serializing_if = "Option::is_none")]
     replication: Option<Vec<Replica>>,
+    /// By consumer, the shards on which it runs here; for workers.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    leases: Option<BTreeMap<&'static str, Vec<String>>>,
     /// Open sessions; for edges.
     #[serde(skip_serializing_if = "Option::is_none")]
     sessions: Option<u64>,
@@ -127,6 +132,7 @@ impl Status {
             shards: node.and_then(|node| shards(world, node)),
             store_troubles: None,
             replication: node.and_then(replication),
+            leases: node.and_then(leases),
             sessions: node.and_then(Node::sessions),
             shed: node.and_then(shed),
             links: node.and_then(|node| links(world, node)),
@@ -152,6 +158,15 @@ fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
         rtt_ms: rtt(id).map(|rtt| rtt.as_secs_f64() * 1000.0),
     });
     seen.collect()
+}
+
+fn leases(node: &Node) -> Option<BTreeMap<&'static str, Vec<String>>> {
+    let Part::Worker(worker) = &node.part else { return None };
+    let mut leases = BTreeMap::<_, Vec<_>>::new();
+    for (consumer, shard) in worker.running() {
+        leases.entry(consumer).or_default().push(shard.to_string());
+    }
+    Some(leases)
 }
 
 fn shards(world: &World, node: &Node) -> Option<Vec<Shard>> {

@@ -17,8 +17,8 @@ use crate::config::{self, ConfigError, File, Shape};
 crate::section! {
     /// A node.
     pub struct NodeEntry {
-        /// Its region (a name of the world), its role (core or edge) and its name, as in its
-        /// certificate.
+        /// Its region (a name of the world), its role (core, edge or worker) and its name, as in
+        /// its certificate.
         id: String = must(r#""eu-west/core/1""#),
         /// Where the other nodes reach it: host:port (UDP). A name is looked up, now and again.
         mesh: HostPort = must(r#""10.0.0.1:7400""#),
@@ -167,7 +167,8 @@ impl Addresses {
 
 fn mistake_of(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static str)> {
     match (node.role, url) {
-        (NodeRole::Core, None) => None,
+        (NodeRole::Core | NodeRole::Worker, None) => None,
+        (NodeRole::Worker, Some(_)) => Some(("a worker has no clients", "take its url out")),
         (NodeRole::Core, Some(_)) => Some(("a core has no clients", "take its url out")),
         (NodeRole::Edge, None) => {
             Some(("clients cannot find it", "give it a url, such as \"http://10.0.0.2:8080\""))

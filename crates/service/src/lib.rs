@@ -12,6 +12,7 @@
 //! | [`call`] | the requests that edges pass on to it |
 //! | [`server`] | accepts these, within the zone rule and fair bounds |
 //! | [`egress`] | its only way out over HTTP |
+//! | `worker` | runs its consumers outside the cores, shard by shard under a lease |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -25,16 +26,20 @@ pub mod server;
 pub mod site;
 pub mod suspensions;
 pub mod table;
+mod worker;
 
 use std::sync::Arc;
 
 pub use cache::Cache;
 pub use call::{Call, Handler, Reply};
-pub use core_region::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
+pub use core_region::{
+    Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow,
+};
 pub use egress::{Chosen, Egress, EgressError, retry_after};
 pub use shard_client::calls::{Body, body};
 pub use site::{Site, SiteOptions};
 pub use table::Table;
+pub use worker::Worker;
 
 /// A started service, for its node to run.
 #[derive(Default)]

@@ -4,6 +4,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
+use core_region::Followed;
+use futures_util::stream::BoxStream;
 use mesh::Mesh;
 use net::Net;
 use runtime::{Backoff, Tasks};
@@ -13,7 +15,7 @@ use topology::World;
 use wire::change::{Change, Event};
 use wire::command::{Actor, Answer, Command, Query, Refusal};
 use wire::service::CallHead;
-use wire::{ConversationId, ErrorCode, NodeId, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, NodeId, Position, ShardId, TenantId, UserId, ZoneId};
 
 use crate::cache::Cache;
 use crate::call::Reply;
@@ -99,6 +101,19 @@ impl Site {
         let Response { status, headers, body } =
             Box::pin(calls::call(&self.world, &self.mesh, head, body)).await?;
         Ok(Reply { status, headers, body })
+    }
+
+    /// The committed frames of any shard of a zone of this region: see [`core_region::follow`]. The
+    /// stream ends only when the node stops.
+    #[must_use]
+    pub fn follow(&self, shard: ShardId, from: Option<Position>) -> BoxStream<'static, Followed> {
+        core_region::follow(self.store.clone(), shard, from, &self.tasks)
+    }
+
+    /// The table that belongs to a zone and to no tenant.
+    pub(crate) fn zone_table(&self, zone: ZoneId) -> Table {
+        let id = self.world.zone_table_id(zone);
+        Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone")
     }
 
     /// A tenant's table of this name. It exists from its first write.

@@ -113,7 +113,7 @@ impl Cluster {
 
     fn start(hosts: &Arc<Hosts>, reaper: &Arc<Reaper>) -> Self {
         let cache = cache();
-        let jars = jars(&cache);
+        let jars = crate::maven::jars(&recipe().join("pom.xml"), &cache);
         let folder = cache.join(format!("run-{}-{}", std::process::id(), hosts.store(1)));
         reaper.folder(&folder);
         let addresses: Vec<IpAddr> = (1..=TOKENS.len()).map(|region| hosts.store(region)).collect();
@@ -397,34 +397,6 @@ fn cache() -> PathBuf {
     // target/debug/deps/test or target/debug/program
     let below = program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists());
     below.expect("cargo builds into a target folder").join("cassandra")
-}
-
-/// The folder with the jars of `pom.xml`. Maven checks them as it brings them.
-fn jars(cache: &Path) -> PathBuf {
-    let pom = recipe().join("pom.xml");
-    let wanted = fs::read_to_string(&pom).expect("the tree has it");
-    let jars = cache.join("jars");
-    if fs::read_to_string(jars.join("pom.xml")).is_ok_and(|there| there == wanted) {
-        return jars;
-    }
-    let arriving = cache.join(format!("jars-{}", std::process::id()));
-    fs::create_dir_all(&arriving).expect("the target folder can be written");
-    let run = Command::new("mvn")
-        .args(["-B", "-q", "--strict-checksums", "-f"])
-        .arg(&pom)
-        .args(["dependency:copy-dependencies", "-DincludeScope=runtime"])
-        .arg(format!("-DoutputDirectory={}", arriving.display()))
-        .output()
-        .expect("mvn was there a moment ago");
-    let said = String::from_utf8_lossy(&run.stdout);
-    assert!(run.status.success(), "mvn could not bring Cassandra:\n{said}");
-    fs::write(arriving.join("pom.xml"), wanted).expect("the target folder can be written");
-    _ = fs::remove_dir_all(&jars);
-    if fs::rename(&arriving, &jars).is_err() {
-        // Another test was quicker.
-        _ = fs::remove_dir_all(&arriving);
-    }
-    jars
 }
 
 fn configure(home: &Path, datacenter: &str, values: &[(&str, &str)]) {

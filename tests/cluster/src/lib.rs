@@ -6,6 +6,7 @@
 //! | [`hosts`] | where the processes of each region run, and the networks between them, which can be cut |
 //! | [`cassandra`] | a datacenter in each region |
 //! | [`access`] | the password and the certificates that it demands |
+//! | [`maven`] | fetches the jars of a server |
 //! | [`redis`] | Redis servers on loopback |
 //! | `cql` | asks a server whether it is there |
 //! | [`reaper`] | sees to it that nothing outlives the tests |
@@ -30,6 +31,7 @@ pub mod access;
 pub mod cassandra;
 mod cql;
 pub mod hosts;
+pub mod maven;
 pub mod reaper;
 pub mod redis;
 

@@ -32,7 +32,6 @@ pub struct Node {
     pub name: String,
     /// From 1.
     pub region: usize,
-    /// Core or edge.
     pub role: NodeRole,
     /// The last part of its name, and of its address.
     pub n: u8,
@@ -52,7 +51,7 @@ impl Node {
         role: NodeRole,
         n: u8,
     ) -> Self {
-        let kind = if role == NodeRole::Core { "core" } else { "edge" };
+        let kind = kind(role);
         let name = format!("{}/{kind}/{n}", REGIONS[region - 1]);
         Self {
             home: dir.join(name.replace('/', "-")),
@@ -70,7 +69,7 @@ impl Node {
     /// As logs and shards write it: `r1/core/1`.
     #[must_use]
     pub fn id(&self) -> String {
-        let kind = if self.role == NodeRole::Core { "core" } else { "edge" };
+        let kind = kind(self.role);
         format!("r{}/{kind}/{}", self.region, self.n)
     }
 
@@ -78,7 +77,9 @@ impl Node {
         &self.home
     }
 
-    pub(super) fn config(&self) -> PathBuf {
+    /// Its config file.
+    #[must_use]
+    pub fn config(&self) -> PathBuf {
         self.home.join("config.toml")
     }
 
@@ -98,6 +99,7 @@ impl Node {
         let at = |port| SocketAddr::new(self.address, port);
         let own = match self.role {
             NodeRole::Core => store.to_owned(),
+            NodeRole::Worker => format!("{store}[services]\nfile = \"../services.toml\"\n"),
             NodeRole::Edge => {
                 format!(
                     "[edge]\nbind = \"{}\"\nspread_seconds = 1\n[auth]\nkeys = \"../keys\"\ndev_tokens = true\n",
@@ -172,7 +174,7 @@ impl Node {
     /// # Panics
     /// When it lives.
     pub fn start(&self) {
-        let kind = if self.role == NodeRole::Core { "core" } else { "edge" };
+        let kind = kind(self.role);
         let log = OpenOptions::new()
             .create(true)
             .append(true)
@@ -232,6 +234,11 @@ impl Node {
     /// When it is dead.
     pub fn pause(&self) {
         self.signal("STOP");
+    }
+
+    /// SIGHUP: it reads its files again.
+    pub fn reload(&self) {
+        self.signal("HUP");
     }
 
     /// SIGCONT, if it lives.
@@ -303,6 +310,14 @@ impl Node {
 
     fn process(&self) -> MutexGuard<'_, Option<Child>> {
         self.process.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+fn kind(role: NodeRole) -> &'static str {
+    match role {
+        NodeRole::Core => "core",
+        NodeRole::Edge => "edge",
+        NodeRole::Worker => "worker",
     }
 }
 

@@ -192,6 +192,7 @@ async fn assemble(
             let options = CoreOptions::new(node.clone(), world, mesh.clone(), store, consumers);
             Part::Core(Core::start(options))
         }
+        NodeRole::Worker => unreachable!("a world starts with cores and edges only"),
         NodeRole::Edge => {
             let listener = listen(node_ip(node)).await?;
             let public_url = format!("http://{}", listener.local_addr()?);

@@ -1,7 +1,9 @@
 //! Where a conversation is born, and so under which id. Ids are for ever: their inputs must never
 //! change for a zone that holds data, hence the founding regions and shards.
 
-use wire::{ConversationId, ConversationKind, Durability, RegionId, ShardId, TenantId, UserId};
+use wire::{
+    ConversationId, ConversationKind, Durability, RegionId, ShardId, TenantId, UserId, ZoneId,
+};
 
 use super::{World, Zone};
 
@@ -60,6 +62,17 @@ impl World {
     #[must_use]
     pub fn table_id(&self, tenant: &TenantId, table: &str) -> Option<ConversationId> {
         self.derived(ConversationKind::Registry, tenant, ConversationId::table_key(tenant, table))
+    }
+
+    /// The id of the table that belongs to a zone and to no tenant. It outlives the loss of a region
+    /// where the zone can. None when the zone is unknown.
+    #[must_use]
+    pub fn zone_table_id(&self, zone: ZoneId) -> Option<ConversationId> {
+        let zone = self.zone(zone)?;
+        let classes = [Durability::MultiRegion, Durability::Region];
+        let durability = classes.into_iter().find(|class| zone.offers(*class))?;
+        let shard = ShardId { zone: zone.id, home: *zone.regions.iter().min()?, durability, n: 0 };
+        Some(ConversationId { kind: ConversationKind::Registry, shard, unique: [0; 16] })
     }
 
     fn derived(

@@ -8,7 +8,7 @@ use super::World;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum NodeNameError {
     /// It does not have the form of a node name.
-    #[error("\"{0}\" is not of the form region/core/name or region/edge/name")]
+    #[error("\"{0}\" is not of the form region/core/name, region/edge/name or region/worker/name")]
     Form(String),
     /// The region does not exist.
     #[error("the world has no region \"{region}\"; it has: {known}")]

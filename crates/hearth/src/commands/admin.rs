@@ -7,7 +7,7 @@ mod schema;
 
 use clap::{Args, Subcommand, ValueEnum};
 
-use crate::node_process::config::{core_example, edge_example};
+use crate::node_process::config::{core_example, edge_example, worker_example};
 use crate::{out, runtime};
 
 /// Prepare a real deployment: the mesh's authority, keys, the store's schema, example configs
@@ -42,6 +42,8 @@ enum Kind {
     Core,
     /// edge.toml
     Edge,
+    /// worker.toml
+    Worker,
     /// nodes.toml, the same for all
     Nodes,
 }
@@ -63,6 +65,7 @@ fn example(kind: Kind) -> String {
     match kind {
         Kind::Core => core_example(),
         Kind::Edge => edge_example(),
+        Kind::Worker => worker_example(),
         Kind::Nodes => node::addresses::example(),
     }
 }

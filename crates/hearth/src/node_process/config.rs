@@ -232,7 +232,7 @@ impl Common {
     }
 }
 
-/// A core's file.
+/// A core's file, or a worker's.
 #[derive(Clone, Debug)]
 pub(crate) struct CoreConfig {
     pub(crate) common: Common,
@@ -348,18 +348,19 @@ impl EdgeConfig {
     }
 }
 
-/// Either.
+/// The file of any node.
 #[derive(Clone, Debug)]
-#[expect(clippy::large_enum_variant, reason = "there is one a process")]
+#[allow(clippy::large_enum_variant, reason = "there is one a process")]
 pub(crate) enum Role {
     Core(CoreConfig),
     Edge(EdgeConfig),
+    Worker(CoreConfig),
 }
 
 impl Role {
     pub(crate) fn common(&self) -> &Common {
         match self {
-            Self::Core(config) => &config.common,
+            Self::Core(config) | Self::Worker(config) => &config.common,
             Self::Edge(config) => &config.common,
         }
     }
@@ -368,13 +369,14 @@ impl Role {
         match self {
             Self::Core(_) => NodeRole::Core,
             Self::Edge(_) => NodeRole::Edge,
+            Self::Worker(_) => NodeRole::Worker,
         }
     }
 
     /// Over which its sessions leave.
     pub(crate) fn spread(&self) -> Duration {
         match self {
-            Self::Core(_) => Duration::ZERO,
+            Self::Core(_) | Self::Worker(_) => Duration::ZERO,
             Self::Edge(config) => Duration::from_secs(config.edge.spread_seconds),
         }
     }
@@ -390,6 +392,16 @@ pub(crate) fn core_example() -> String {
         Shape::of::<CoreLimits>("[limits]"),
     ];
     example(head, &[&common_shapes()[..], &own].concat())
+}
+
+/// The example of a worker's file.
+#[must_use]
+pub(crate) fn worker_example() -> String {
+    let head = "A worker: runs services outside the cores.  hearth worker --config worker.toml";
+    let own = [Shape::of::<StoreSection>("[store]"), Shape::of::<ServicesSection>("[services]")];
+    example(head, &[&common_shapes()[..], &own].concat())
+        .replace("eu-west/core/1", "eu-west/worker/1")
+        .replace("\n#file =", "\nfile =")
 }
 
 /// The example of an edge's file.

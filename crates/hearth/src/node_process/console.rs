@@ -112,7 +112,7 @@ impl Deployment for Process {
     fn can(&self) -> &'static [&'static str] {
         match self.shared.site.node.role {
             NodeRole::Core => &["drain", "undrain", "failover", "failback", "move"],
-            NodeRole::Edge => &["drain", "undrain"],
+            NodeRole::Edge | NodeRole::Worker => &["drain", "undrain"],
         }
     }
 

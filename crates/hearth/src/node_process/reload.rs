@@ -59,7 +59,9 @@ impl Process {
 
     /// Waits until the cluster has let it in.
     fn renew_store(&self) -> anyhow::Result<Vec<String>> {
-        let Role::Core(config) = &self.shared.role else { return Ok(Vec::new()) };
+        let (Role::Core(config) | Role::Worker(config)) = &self.shared.role else {
+            return Ok(Vec::new());
+        };
         let store = self.shared.store.get().context("the node is still starting")?;
         let access = access::read(&config.store)?;
         if access.login.is_none() && access.tls.is_none() {

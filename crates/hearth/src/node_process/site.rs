@@ -44,6 +44,7 @@ impl Site {
             let [is, other] = match node.role {
                 NodeRole::Core => ["a core", "core"],
                 NodeRole::Edge => ["an edge", "edge"],
+                NodeRole::Worker => ["a worker", "worker"],
             };
             bail!("{file}: {name} is {is}: start it with `hearth {other} --config {file}`");
         }

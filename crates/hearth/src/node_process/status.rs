@@ -23,7 +23,7 @@ impl Process {
             State::Drained => reasons.push(self.drained()),
             State::Ending => reasons.push("the node is ending".to_owned()),
         }
-        if shared.site.node.role == NodeRole::Core {
+        if shared.site.node.role != NodeRole::Edge {
             reasons.extend(shared.health.troubles());
         }
         let panicked = shared.tasks.panicked();
@@ -63,7 +63,7 @@ impl Process {
         let named = addresses.iter().map(|(id, _)| id).filter(core).count();
         let none_up = !living.nodes.keys().any(|id| core(&id));
         match &node.part {
-            Part::Edge(_) => none_up.then(|| "mesh: no core is up".to_owned()),
+            Part::Edge(_) | Part::Worker(_) => none_up.then(|| "mesh: no core is up".to_owned()),
             Part::Core(_) => {
                 (named > 0 && none_up).then(|| format!("mesh: none of {named} other cores is up"))
             }
@@ -84,7 +84,7 @@ impl Process {
         let mut status = Status::of(&shared.site.world, &shared.site.node, node, health);
         status.peers_missing = node.map(|node| self.peers_missing(node)).unwrap_or_default();
         status.store_troubles =
-            (shared.site.node.role == NodeRole::Core).then(|| shared.health.troubles());
+            (shared.site.node.role != NodeRole::Edge).then(|| shared.health.troubles());
         serde_json::json!(status)
     }
 }

@@ -20,6 +20,8 @@ pub enum NodeRole {
     Edge,
     /// Sequences, persists, feeds.
     Core,
+    /// Runs services on the log in the store; owns no shard.
+    Worker,
 }
 
 /// A node: its region, role and name, as its certificate proves them. Printed and parsed as
@@ -39,6 +41,7 @@ impl fmt::Display for NodeId {
         let role = match self.role {
             NodeRole::Edge => "edge",
             NodeRole::Core => "core",
+            NodeRole::Worker => "worker",
         };
         write!(f, "r{}/{role}/{}", self.region.0, self.name)
     }
@@ -60,7 +63,8 @@ impl FromStr for NodeId {
         let role = match role {
             "edge" => NodeRole::Edge,
             "core" => NodeRole::Core,
-            _ => return Err(err("has a role other than edge and core")),
+            "worker" => NodeRole::Worker,
+            _ => return Err(err("has a role other than edge, core and worker")),
         };
         Ok(Self { region: RegionId(region), role, name: NodeName::new(name)? })
     }

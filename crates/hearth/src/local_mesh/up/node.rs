@@ -113,6 +113,7 @@ pub(super) fn state(node: &Node) -> State {
     let (is_draining, is_through) = match &node.part {
         Part::Core(core) => (core.status().draining, core.is_drained()),
         Part::Edge(edge) => (edge.status().draining, node.sessions() == Some(0)),
+        Part::Worker(worker) => (worker.is_draining(), worker.running().is_empty()),
     };
     match (is_draining, is_through) {
         (false, _) => State::Serving,
@@ -135,6 +136,7 @@ fn plan(material: &Arc<Material>, id: &NodeId) -> anyhow::Result<Plan> {
             limits: material.limits.core.clone(),
             services: material.services(id),
         }),
+        NodeRole::Worker => anyhow::bail!("the cores of a local mesh run its services"),
         NodeRole::Edge => {
             let lookup = Arc::clone(material);
             let options = edge::EdgeOptions {

@@ -1,0 +1,111 @@
+//! Which worker runs one consumer on which shard of a zone. Pure; it rests in the zone's table.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use serde::{Deserialize, Serialize};
+use topology::World;
+use wire::{NodeId, RegionId, ShardId};
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Roster {
+    /// Those that run the consumer and take shards.
+    pub(super) workers: BTreeSet<NodeId>,
+    /// By the name of the shard.
+    leases: BTreeMap<String, Lease>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Lease {
+    holder: NodeId,
+    /// Rises with each new holder, so a worker sees that a shard was away between two reads.
+    epoch: u64,
+}
+
+impl Roster {
+    /// The epoch of a shard's lease, if this worker holds it.
+    pub(super) fn held_by(&self, worker: &NodeId, shard: ShardId) -> Option<u64> {
+        let lease = self.leases.get(&shard.to_string())?;
+        (lease.holder == *worker && self.workers.contains(worker)).then_some(lease.epoch)
+    }
+
+    /// Gives each shard to the region with workers that is nearest to its home.
+    pub(super) fn assign(&mut self, world: &World, shards: &[ShardId]) {
+        let mut regions: Vec<_> = self.workers.iter().map(|worker| worker.region).collect();
+        regions.dedup();
+        for &region in &regions {
+            let is_nearest = |shard: &ShardId| {
+                world.nearest_first(shard.home, &regions).first() == Some(&region)
+            };
+            self.share(region, shards.iter().copied().filter(is_nearest).collect());
+        }
+    }
+
+    /// Each worker keeps its shards up to an even share. The rest go to those with the fewest.
+    fn share(&mut self, region: RegionId, mut shards: Vec<ShardId>) {
+        let workers = self.workers.iter().filter(|worker| worker.region == region);
+        let mut counts: BTreeMap<_, _> = workers.map(|worker| (worker, 0)).collect();
+        let share = shards.len().div_ceil(counts.len());
+        shards.retain(|shard| {
+            let lease = self.leases.get(&shard.to_string());
+            let count =
+                counts.iter_mut().find(|(it, _)| lease.is_some_and(|lease| lease.holder == ***it));
+            let Some((_, count)) = count.filter(|(_, count)| **count < share) else { return true };
+            *count += 1;
+            false
+        });
+        for shard in shards.iter().map(ToString::to_string) {
+            let fewest = counts.iter_mut().min_by_key(|(_, count)| **count);
+            let (&holder, count) = fewest.expect("the region has a worker");
+            *count += 1;
+            let epoch = self.leases.get(&shard).map_or(1, |lease| lease.epoch + 1);
+            self.leases.insert(shard, Lease { holder: holder.clone(), epoch });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::ZoneId;
+
+    use super::*;
+
+    /// The shards of each worker, with their epochs.
+    fn assigned<const N: usize>(
+        roster: &mut Roster,
+        workers: [&str; N],
+    ) -> [BTreeSet<(ShardId, u64)>; N] {
+        let (world, workers) = (World::default_world(), workers.map(|it| it.parse().unwrap()));
+        let mut shards = world.all_shards();
+        shards.retain(|shard| shard.zone == ZoneId(1));
+        roster.workers = workers.clone().into();
+        roster.assign(&world, &shards);
+        let settled = roster.clone();
+        roster.assign(&world, &shards);
+        assert_eq!(*roster, settled, "a renewal writes nothing");
+        workers.map(|worker| {
+            shards.iter().filter_map(|&it| Some((it, roster.held_by(&worker, it)?))).collect()
+        })
+    }
+
+    #[test]
+    fn a_second_worker_takes_half_and_its_shards_return_with_a_higher_epoch() {
+        let roster = &mut Roster::default();
+        let [all] = assigned(roster, ["r1/worker/1"]);
+        let [kept, taken] = assigned(roster, ["r1/worker/1", "r1/worker/2"]);
+        assert_eq!((all.len(), kept.len(), taken.len()), (24, 12, 12));
+        let [again] = assigned(roster, ["r1/worker/1"]);
+        assert_eq!((again.len(), &again & &all), (24, kept));
+        assigned(roster, []);
+        assert_eq!(roster.held_by(&"r1/worker/1".parse().unwrap(), all.first().unwrap().0), None);
+    }
+
+    #[test]
+    fn a_shard_goes_to_a_worker_of_its_home() {
+        let roster = &mut Roster::default();
+        assigned(roster, ["r1/worker/1"]);
+        let held = assigned(roster, ["r1/worker/1", "r2/worker/1", "r3/worker/1"]);
+        for (region, held) in (1..).zip(held) {
+            assert_eq!(held.iter().filter(|(shard, _)| shard.home.0 == region).count(), 8);
+        }
+    }
+}
