@@ -608,6 +608,7 @@ components:
         thread: { type: integer, description: The seq that started its thread. }
         mentions: { type: array, items: { type: string }, description: Users who are meant. }
         meta: { description: "The sender's own JSON, byte for byte." }
+        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Its files. An edit keeps them. }
       examples:
         - { seq: 42, ver: 46, epoch: 3, sender: alice, ts_ms: 1767225610000, body: The lamp is lit again. }
     DeletedPayload:
@@ -741,11 +742,12 @@ components:
       type: object
       required: [body]
       properties:
-        body: { type: string, minLength: 1, maxLength: 16384, description: 1..16384 bytes of UTF-8. }
+        body: { type: string, maxLength: 16384, description: Up to 16384 bytes of UTF-8. Empty only with attachments. }
         reply_to: { type: integer, description: The seq that it replies to. }
         thread: { type: integer, description: The seq that started its thread. }
         mentions: { type: array, items: { type: string }, maxItems: 64, description: Users who are meant. }
         meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
+        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Ready files that the sender may read. }
       examples:
         - body: The lamp is lit.
           reply_to: 41
@@ -761,6 +763,7 @@ components:
         thread: { type: integer, description: Changes nothing. }
         mentions: { type: array, items: { type: string }, maxItems: 64, description: Users who are meant from now on. }
         meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
+        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Changes nothing. }
       examples:
         - { seq: 42, body: The lamp is lit again. }
     DeletePayload:

@@ -766,6 +766,101 @@ paths:
                   ordered_ms: { type: integer }
         default: { $ref: "#/components/responses/Problem" }
   # media
+  /v1/media:
+    post:
+      operationId: createMedia
+      tags: [media]
+      summary: Announce a file and get the URLs for its upload
+      description: Send the whole file to `upload.url`, or each of `upload.parts` to its own URL. Then complete the upload.
+      parameters:
+        - &media_proxy
+          name: proxy
+          in: query
+          description: The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges.
+          schema: { type: boolean }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateMedia" }
+      responses:
+        "201":
+          description: The upload.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/UploadResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/media/{id}:
+    get:
+      operationId: readMedia
+      tags: [media]
+      summary: Describe a file and get the URLs for its download
+      description: For its owner, and for users who can see a message or an avatar with it. Others get `not_found`.
+      parameters:
+        - &media_id { name: id, in: path, required: true, schema: { type: string, pattern: "^med_[0-9a-f]{32}$" } }
+        - *media_proxy
+      responses:
+        "200":
+          description: The file.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/MediaPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/media/{id}/upload:
+    get:
+      operationId: resumeUpload
+      tags: [media]
+      summary: Get fresh URLs for an upload, and learn which parts have arrived
+      description: A completed upload is `conflict`.
+      parameters: [*media_id, *media_proxy]
+      responses:
+        "200":
+          description: The upload.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/UploadResponse" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/media/{id}/complete:
+    post:
+      operationId: completeUpload
+      tags: [media]
+      summary: Complete an upload
+      description: It may be repeated. Missing bytes are `conflict`. While the state is `scanning`, ask again.
+      parameters: [*media_id, *media_proxy]
+      responses:
+        "200":
+          description: The file.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/MediaPayload" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/blobs/{ticket}:
+    get:
+      operationId: readBlob
+      tags: [media]
+      summary: Download by a signed URL
+      description: A `Range` header may name one range.
+      security: []
+      parameters:
+        - &blob_ticket { name: ticket, in: path, required: true, schema: { type: string } }
+      responses:
+        "200": { description: The file., content: { "*/*": {} } }
+        "206": { description: The range., content: { "*/*": {} } }
+        "416": { description: The range starts past the end. }
+        default: { $ref: "#/components/responses/Problem" }
+    put:
+      operationId: writeBlob
+      tags: [media]
+      summary: Upload by a signed URL
+      security: []
+      parameters: [*blob_ticket]
+      requestBody:
+        content:
+          application/octet-stream:
+            schema: { type: string, format: binary }
+      responses:
+        "200": { description: The bytes are stored. }
+        default: { $ref: "#/components/responses/Problem" }
   # hooks
   # moderation
   /v1/reports:
@@ -1623,11 +1718,12 @@ components:
           type: string
           pattern: ^[A-Za-z0-9_-]{1,64}$
           description: The sender's own name for the message. Remembered 30 days.
-        body: { type: string, minLength: 1, maxLength: 16384, description: 1..16384 bytes of UTF-8. }
+        body: { type: string, maxLength: 16384, description: Up to 16384 bytes of UTF-8. Empty only with attachments. }
         reply_to: { type: [integer, "null"], minimum: 1, maximum: 18446744073709551615, description: The seq that it replies to. }
         thread: { type: [integer, "null"], minimum: 1, maximum: 18446744073709551615, description: The seq that started its thread. }
         mentions: { type: array, items: *user, maxItems: 64, description: Users who are meant. }
         meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
+        attachments: { type: array, items: { $ref: "#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Ready files that the sender may read. }
       examples:
         - conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
           client_msg_id: a-1
@@ -1673,6 +1769,7 @@ components:
         thread: { type: integer, description: The seq that started its thread. }
         mentions: { type: array, items: { type: string }, description: Users who are meant. }
         meta: { description: "The sender's own JSON, byte for byte." }
+        attachments: { type: array, items: { $ref: "#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Its files. }
         recovered: { type: boolean, description: "Appended again, with a new seq, after the loss and return of a region." }
         edited_ts_ms: { type: integer, description: "When it was last edited, milliseconds since 1970." }
         deleted: { type: boolean, description: "It was deleted: it has no content any more." }
@@ -2151,6 +2248,81 @@ components:
           description: Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap.
           items: { type: array, items: { type: integer, minimum: 0 }, minItems: 2, maxItems: 2 }
     # media
+    AttachmentPayload:
+      type: object
+      description: In a send only `media_id` counts. A delivered message has name, type and size too, and never a URL.
+      required: [media_id]
+      properties:
+        media_id: { type: string, minLength: 1, maxLength: 64 }
+        name: { type: string, description: As its uploader gave it. }
+        content_type: { type: string, description: Detected from the content. }
+        bytes: { type: integer, minimum: 0, description: The size of the download. }
+        width: { type: integer, minimum: 0, description: "Of an image, pixels." }
+        height: { type: integer, minimum: 0, description: "Of an image, pixels." }
+      examples:
+        - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, name: lamp.jpg, content_type: image/jpeg, bytes: 48213, width: 800, height: 600 }
+    CreateMedia:
+      type: object
+      additionalProperties: false
+      required: [name, content_type, bytes]
+      properties:
+        name: { type: string, minLength: 1, maxLength: 255, description: "1..255 bytes, without control characters." }
+        content_type: { type: string, maxLength: 255, description: A hint. The content decides. }
+        bytes: { type: integer, minimum: 1, description: The exact size. At most 1 GiB by default. }
+        sha256: { type: [string, "null"], pattern: "^[0-9a-fA-F]{64}$", description: Other content is rejected. }
+        part_bytes: { type: [integer, "null"], minimum: 65536, description: Asks for parts of at least this size. Files over 64 MiB always get parts. }
+      examples:
+        - { name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
+    UploadResponse:
+      type: object
+      required: [media_id, upload]
+      properties:
+        media_id: { type: string }
+        upload: { $ref: "#/components/schemas/Upload" }
+      examples:
+        - media_id: med_0001514c7be1a09d44c2f6e83b5d1907
+          upload: &upload { method: PUT, url: "https://edge.example.org/v1/blobs/TICKET", headers: {}, expires_at_ms: 1767225900000 }
+    Upload:
+      type: object
+      required: [method, url, headers, expires_at_ms]
+      properties:
+        method: { type: string, description: PUT. }
+        url: { type: string, description: "For the whole file. Signed: it takes no token." }
+        headers: { type: object, additionalProperties: { type: string }, description: Each request carries them. }
+        expires_at_ms: { type: integer, description: When the URLs expire. }
+        parts: { type: array, items: { $ref: "#/components/schemas/UploadPart" }, description: "All parts, in order. Absent for a small file." }
+      examples: [*upload]
+    UploadPart:
+      type: object
+      required: [offset, bytes, url, uploaded]
+      properties:
+        offset: { type: integer, description: Of its first byte in the file. }
+        bytes: { type: integer, description: Its exact size. }
+        url: { type: string, description: "Signed: it takes no token." }
+        uploaded: { type: boolean, description: "It has arrived whole, so a resumed upload skips it." }
+      examples:
+        - { offset: 0, bytes: 8388608, url: "https://edge.example.org/v1/blobs/TICKET", uploaded: false }
+    MediaState:
+      type: string
+      enum: [uploading, scanning, ready, rejected]
+    MediaPayload:
+      type: object
+      required: [media_id, state, name, content_type, bytes]
+      properties:
+        media_id: { type: string }
+        state: { $ref: "#/components/schemas/MediaState" }
+        name: { type: string, description: As its uploader gave it. }
+        content_type: { type: string, description: "Once ready: detected from the content." }
+        bytes: { type: integer, description: "Once ready: the size of the download." }
+        sha256: { type: string, description: "Of the download, in hex." }
+        width: { type: integer, description: "Of an image, pixels." }
+        height: { type: integer, description: "Of an image, pixels." }
+        url: { type: string, description: "Once ready. Signed: it takes no token." }
+        thumbnail_url: { type: string, description: Of an image. At most 480 pixels on each side. }
+        expires_at_ms: { type: integer, description: When the URLs expire. }
+        reason: { type: string, description: "Why it was rejected: size_mismatch, sha256_mismatch, type_denied, image_too_large or scanner." }
+      examples:
+        - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
     # hooks
     # moderation
     CreateReport:

@@ -32,6 +32,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod api;
+mod attachments;
 mod backfill;
 mod delivery;
 mod gate;

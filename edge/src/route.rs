@@ -52,6 +52,7 @@ const LINK_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 const HOLE_CHANGES: u16 = 200;
 
 /// A request.
+#[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub(crate) enum Ask {
     /// A command of a user.
     Command(Actor, UserCommand),

@@ -14,6 +14,7 @@ pub(crate) mod reading;
 pub(crate) mod registry;
 pub(crate) mod requests;
 pub(crate) mod resume;
+mod send_queues;
 mod start;
 pub(crate) mod state;
 pub(crate) mod tickets;

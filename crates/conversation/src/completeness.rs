@@ -150,6 +150,7 @@ mod tests {
             client_msg_id: ClientMsgId::new("e").unwrap(),
             fingerprint: 0,
             pins: None,
+            detached: Vec::new(),
         };
         let change = Box::new(change(9, ts_ms, Event::Revised(revised)));
         ChangeEntry { at, what: What::Revised(seq, change) }

@@ -41,7 +41,8 @@ impl Seen {
 /// only themself. It covers the kind of the body: take it before a body is sealed.
 #[must_use]
 pub fn fingerprint(draft: &Draft) -> u64 {
-    let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, later } = draft;
+    let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, attachments, later } =
+        draft;
     // Each part is hashed on top of the parts before it, so that no two lists of parts share an
     // input.
     let on = |hash: u64, part: &[u8]| xxh3_64_with_seed(part, hash);
@@ -51,6 +52,10 @@ pub fn fingerprint(draft: &Draft) -> u64 {
     hash = seq(hash, *reply_to);
     hash = seq(hash, *thread);
     hash = on(hash, meta.as_deref().unwrap_or_default().as_bytes());
+    // The sender writes only the ids.
+    for attachment in attachments {
+        hash = on(hash.rotate_left(1), attachment.media_id.as_bytes());
+    }
     if !later.bytes().is_empty() {
         hash = on(!hash, later.bytes());
     }
@@ -248,6 +253,10 @@ mod tests {
             Draft { body: "a".into(), meta: Some("b".into()), ..draft.clone() },
             Draft { reply_to: None, thread: Some(1), ..draft.clone() },
             Draft { mentions: vec![UserId::new("ab").unwrap()], ..draft.clone() },
+            Draft {
+                attachments: vec![wire::message::Attachment::unresolved("ab")],
+                ..draft.clone()
+            },
             Draft { meta: Some("{}".into()), ..draft.clone() },
             Draft { body: opaque("", "ab"), ..draft.clone() },
             Draft { body: opaque("a", "b"), ..draft.clone() },

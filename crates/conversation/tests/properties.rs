@@ -65,6 +65,7 @@ fn draft() -> impl Strategy<Value = Draft> {
         thread,
         mentions,
         meta,
+        attachments: Vec::new(),
         later: Default::default(),
     })
 }

@@ -10,13 +10,14 @@ pub mod content;
 pub mod event;
 mod group;
 pub mod http;
+pub mod media;
 mod message;
 pub mod person;
 mod presence;
 mod print;
 pub mod request;
 
-pub use content::{MessageContent, Meta};
+pub use content::{AttachmentPayload, MessageContent, Meta};
 pub use event::{Envelope, Event};
 pub use request::{Request, RequestError};
 

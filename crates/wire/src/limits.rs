@@ -8,6 +8,10 @@ pub const BODY_BYTES: usize = 16 * 1024;
 pub const META_BYTES: usize = 4 * 1024;
 /// Most user ids in `mentions`.
 pub const MENTIONS: usize = 64;
+/// Most attachments of a message.
+pub const ATTACHMENTS: usize = 10;
+/// Longest name or content type of a file, bytes of UTF-8.
+pub const MEDIA_NAME_BYTES: usize = 255;
 /// Longest reaction, bytes of UTF-8; the shortest is 1.
 pub const EMOJI_BYTES: usize = 64;
 /// Most kinds of reactions to one message.

@@ -1,12 +1,14 @@
 //! Messages, as the log holds them and before they have a place in it.
 
+mod attachment;
 mod body;
 
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Serialize, Serializer};
 
 use crate::codec::Later;
 use crate::ids::{ClientMsgId, ConversationId, DeviceId, MessageId, UserId};
 
+pub use attachment::Attachment;
 pub use body::{Body, Opaque, Sealed};
 
 /// A message in the log.
@@ -58,12 +60,12 @@ pub struct Revision {
 
 /// What a sender writes: a message that has no seq yet. A field that is added here is in every
 /// stored and sent form.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Draft {
     /// The sender's own name for it.
     pub client_msg_id: ClientMsgId,
-    /// A text has 1..16384 bytes.
+    /// A text has 1..16384 bytes. With attachments it may be empty.
     pub body: Body,
     /// The seq it replies to.
     pub reply_to: Option<u64>,
@@ -73,6 +75,9 @@ pub struct Draft {
     pub mentions: Vec<UserId>,
     /// The sender's own JSON, as they wrote it.
     pub meta: Option<String>,
+    /// Its files. An edit keeps them.
+    #[serde(default)]
+    pub attachments: Vec<Attachment>,
     /// Of a newer edge. Stays when the draft becomes a message.
     #[serde(default)]
     pub later: Later,
@@ -91,8 +96,21 @@ impl Draft {
             thread: None,
             mentions: Vec::new(),
             meta: None,
+            attachments: Vec::new(),
             later: Later::default(),
         }
+    }
+
+    /// Leaves out empty fields at the end. An older owner would hash them into the fingerprint, and
+    /// a retry across an upgrade would look like another message.
+    fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
+        let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, later } =
+            self;
+        let first = (client_msg_id, body, reply_to, thread, mentions, meta);
+        if attachments.is_empty() && later.bytes().is_empty() {
+            return first.serialize(to);
+        }
+        (first, attachments, later).serialize(to)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use axum::extract::Request;
 use axum::middleware::Next;
 use axum::response::{IntoResponse, Response};
-use http::header::{HOST, RETRY_AFTER, WWW_AUTHENTICATE};
+use http::header::{CONTENT_RANGE, HOST, RETRY_AFTER, WWW_AUTHENTICATE};
 use http::uri::Authority;
 use http::{HeaderValue, Method, Version};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
@@ -28,7 +28,7 @@ pub(super) fn cors(shared: &Arc<Shared>) -> CorsLayer {
         .allow_origin(AllowOrigin::predicate(move |origin, _| allows(&origins, origin)))
         .allow_methods(methods)
         .allow_headers(AllowHeaders::mirror_request())
-        .expose_headers([RETRY_AFTER, WWW_AUTHENTICATE])
+        .expose_headers([RETRY_AFTER, WWW_AUTHENTICATE, CONTENT_RANGE])
         .max_age(PREFLIGHT_AGE)
 }
 

@@ -16,6 +16,7 @@ use wire::{ClientMsgId, ConversationId, MessageId, limits};
 use super::extract::{self, InPath, InPaths, Json, User, With, conversation};
 use super::page;
 use super::problem::Refused;
+use crate::attachments;
 use crate::rates::Asked;
 use crate::session::frame::internal;
 use crate::shared::Shared;
@@ -102,8 +103,9 @@ pub(crate) async fn send(
         ClientMsgId::new(client_msg_id).map_err(|error| Refused::bad_request(error.to_string()))?;
     shared.rates.take(&user.actor, Asked::Send)?;
     let message_id = MessageId::derive(&id, &user.actor.user, &client_msg_id);
-    let draft =
+    let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
+    attachments::resolve(&shared, &user.actor, id, &mut draft).await?;
     let Answer::Ack(ack) = shared.route.command(id, user.actor, UserCommand::Send(draft)).await?
     else {
         return Err(internal().into());

@@ -35,6 +35,7 @@ fn media() -> Routes {
     Router::new()
         .route("/v1/media", post(to("create")))
         .route("/v1/media/{id}", get(to("show")))
+        .route("/v1/media/{id}/upload", get(to("resume")))
         .route("/v1/media/{id}/complete", post(to("complete")))
         .route("/v1/blobs/{ticket}", get(blob("download")).put(blob("upload")))
 }

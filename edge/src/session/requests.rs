@@ -18,6 +18,7 @@ use super::frame::{self, Echo};
 use super::reading;
 use super::resume;
 use super::state::{Session, TOKEN_WITHDRAWN};
+use crate::attachments;
 use crate::backfill::{self, requests::BackfillRequest};
 use crate::rates::{self, Asked};
 use crate::route::Ask;
@@ -239,7 +240,7 @@ fn send(
 
 /// Asks the home for a change that is answered by `message.ack`.
 fn change(
-    shared: &Shared,
+    shared: &Arc<Shared>,
     session: &Arc<Session>,
     (echo, message_id): (Echo, Option<MessageId>),
     conversation: ConversationId,
@@ -253,8 +254,34 @@ fn change(
     }
     session.begin_request();
     let sent = Sent { session: session.clone(), echo, conversation, message_id };
-    let ask = Ask::Command(session.actor.clone(), command);
-    shared.route.ask(conversation, ask, Box::new(move |result| sent.reply(result)));
+    let reply = Box::new(move |result| sent.reply(result));
+    let drain = || {
+        let draining = drain_sends(shared.clone(), session.clone(), conversation);
+        shared.tasks.spawn_until_stop("attachments", draining);
+    };
+    if let Some((command, reply)) = session.send_queues.push(conversation, (command, reply), drain)
+    {
+        shared.route.ask(conversation, Ask::Command(session.actor.clone(), command), reply);
+    }
+}
+
+/// Resolves attachments and passes the queued commands on, in order.
+async fn drain_sends(shared: Arc<Shared>, session: Arc<Session>, conversation: ConversationId) {
+    let mut outcome = Ok(());
+    while let Some((mut command, reply)) = session.send_queues.pop(&conversation) {
+        if let (Ok(()), UserCommand::Send(draft)) = (&outcome, &mut command) {
+            outcome = attachments::resolve(&shared, &session.actor, conversation, draft).await;
+        }
+        let Err(refusal) = outcome.clone() else {
+            shared.route.ask(conversation, Ask::Command(session.actor.clone(), command), reply);
+            continue;
+        };
+        // A retryable refusal also meets the commands behind it, or they would pass the retry.
+        if !refusal.code.is_retryable() {
+            outcome = Ok(());
+        }
+        reply(Err(refusal));
+    }
 }
 
 /// Counts a message, or a change of one.

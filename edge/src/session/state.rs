@@ -14,6 +14,7 @@ use wire::{ConversationId, DeviceId};
 use super::encoded::Encoded;
 use super::outbox::memory::Account;
 use super::outbox::{Close, Outbox};
+use super::send_queues::SendQueues;
 use crate::backfill::requests::Requests;
 use crate::options::Limits;
 use crate::signals::{Said, Typing};
@@ -52,6 +53,8 @@ pub(crate) struct Session {
     attached: Mutex<Option<Vec<ConversationId>>>,
     /// What a backfill is to bring, while there is something.
     pub(crate) backfill: Requests,
+    /// Sends that wait for the media service, or behind one that does.
+    pub(super) send_queues: SendQueues,
     typing: Mutex<Typing>,
     /// What it has said of reading.
     said: Mutex<Said>,
@@ -95,6 +98,7 @@ impl Session {
             refused_until_ms: AtomicU64::new(0),
             attached: Mutex::new(Some(Vec::new())),
             backfill: Requests::default(),
+            send_queues: SendQueues::default(),
             typing: Mutex::default(),
             said: Mutex::default(),
             allowed: Mutex::default(),

@@ -8,6 +8,7 @@ use crate::tidy::tree::read;
 const EVENT: &str = "crates/wire/src/client/event.rs";
 const GROUP: &str = "crates/wire/src/client/group.rs";
 const CONTENT: &str = "crates/wire/src/client/content.rs";
+const MEDIA: &str = "crates/wire/src/client/media.rs";
 const MESSAGE: &str = "crates/wire/src/client/message.rs";
 const PRESENCE: &str = "crates/wire/src/client/presence.rs";
 const HTTP: &str = "crates/wire/src/client/http.rs";
@@ -27,6 +28,7 @@ const CHOICES: &[(&str, &str)] = &[
     ("crates/wire/src/client/event.rs", "ReceiptKind"),
     ("crates/wire/src/person.rs", "Notify"),
     ("crates/wire/src/person.rs", "PushPreview"),
+    (MEDIA, "MediaState"),
     (PRESENCE, "PresenceState"),
     (PRESENCE, "PresenceChoice"),
 ];
@@ -70,7 +72,7 @@ fn parse(file: &str) -> syn::File {
 /// Every struct of `wire::client` that serde reads or prints.
 pub(super) fn structs() -> Vec<Type> {
     let items: Vec<(&'static str, syn::ItemStruct)> =
-        [CONTENT, EVENT, GROUP, MESSAGE, PRESENCE, HTTP, PERSON, REQUEST]
+        [CONTENT, EVENT, GROUP, MEDIA, MESSAGE, PRESENCE, HTTP, PERSON, REQUEST]
             .into_iter()
             .flat_map(|file| parse(file).items.into_iter().map(move |item| (file, item)))
             .filter_map(|(file, item)| match item {
@@ -328,6 +330,8 @@ round_trips! {
     person::UserSettingsPayload, person::PatchMe, person::PatchUserSettings,
     person::UsersResponse, person::BlocksResponse, person::BlockedPayload,
     person::ConversationSettingsPayload, person::PatchConversationSettings, http::PollResponse,
+    content::AttachmentPayload, media::CreateMedia, media::UploadResponse, media::Upload,
+    media::UploadPart, media::MediaPayload,
     content::MessageContent, request::SyncPayload, request::EditPayload, request::DeletePayload, request::ReactPayload,
     request::TypingSendPayload, request::ReceiptSendPayload, request::PresenceSetPayload,
     request::PresenceWatchPayload, request::ResumePayload, request::RenewTokenPayload,

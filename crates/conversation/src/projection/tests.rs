@@ -97,6 +97,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
         client_msg_id: ClientMsgId::new("e-1").unwrap(),
         fingerprint: 8,
         pins: None,
+        detached: Vec::new(),
     };
     let reacted = Reacted {
         seq: 8,

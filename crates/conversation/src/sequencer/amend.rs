@@ -306,6 +306,7 @@ fn revise(
         }
         None => without_content(before.clone()),
     };
+    let detached = before.draft.attachments.iter().filter(|_| deleted);
     Revised {
         message: Message { revision: Some(revision), ..message },
         sent_ver: sent.ver,
@@ -314,6 +315,7 @@ fn revise(
         client_msg_id,
         fingerprint: request,
         pins: None,
+        detached: detached.map(|attachment| attachment.media_id.clone()).collect(),
     }
 }
 

@@ -3,7 +3,7 @@
 use wire::ErrorCode;
 use wire::command::{Draft, Refusal};
 use wire::limits::{BODY_BYTES, MENTIONS, META_BYTES};
-use wire::message::Body;
+use wire::message::{Attachment, Body};
 
 /// Checks sizes and counts. An edge may call it before it bothers a home region; the sequencer
 /// calls it in any case.
@@ -23,7 +23,7 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
             return Err(Refusal::new(ErrorCode::UnknownType, message));
         }
     };
-    if body_len == 0 {
+    if body_len == 0 && draft.attachments.is_empty() {
         return bad("body: empty");
     }
     if body_len > BODY_BYTES {
@@ -44,5 +44,5 @@ pub fn check_draft(draft: &Draft) -> Result<(), Refusal> {
     if draft.thread == Some(0) {
         return bad("thread: the first seq is 1");
     }
-    Ok(())
+    Attachment::check_all(&draft.attachments).map_err(|(code, message)| Refusal::new(code, message))
 }

@@ -14,7 +14,7 @@ use crate::dedupe::fingerprint_of_message;
 
 /// Messages at hand for each conversation. More are forgotten once they are projected.
 const TARGETS_MAX: usize = 64;
-/// An upper estimate of a message at hand, and of one user's reactions to it, bytes.
+/// An upper estimate of a message at hand or an attachment, and of one user's reactions to it, bytes.
 const TARGET_BYTES: usize = 640;
 const REACTOR_BYTES: usize = 160;
 
@@ -44,7 +44,7 @@ pub(super) struct Target {
     touched_ver: u64,
 }
 
-/// A message without its content.
+/// A message without its text. The attachments stay: an edit keeps them, a deletion names them.
 #[derive(Clone, Debug)]
 pub(super) struct Sent {
     pub(super) ver: u64,
@@ -127,7 +127,9 @@ impl Targets {
     }
 
     pub(super) fn estimated_bytes(&self) -> usize {
-        self.known.len() * TARGET_BYTES + self.reactors() * REACTOR_BYTES
+        let sent = self.known.values().filter_map(|target| target.sent.as_ref());
+        let attachments: usize = sent.map(|sent| sent.message.draft.attachments.len()).sum();
+        (self.known.len() + attachments) * TARGET_BYTES + self.reactors() * REACTOR_BYTES
     }
 
     pub(super) fn revised(&mut self, change: &Change, revised: &Revised) {
@@ -138,7 +140,7 @@ impl Targets {
             target.by.values_mut().for_each(BTreeSet::clear);
         }
         if let Some(sent) = &mut target.sent {
-            sent.message = without_content(revised.message.clone());
+            sent.message = without_text(revised.message.clone());
         }
     }
 
@@ -172,13 +174,19 @@ impl Sent {
         let Change { ver, epoch, ts_ms, event, .. } = change;
         let message = event.message()?;
         let fingerprint = fingerprint_of_message(message);
-        let message = without_content(message.clone());
+        let message = without_text(message.clone());
         Some(Self { ver, epoch, ts_ms, message, fingerprint })
     }
 }
 
+/// Its body, mentions, `meta` and attachments are gone.
+pub(crate) fn without_content(mut message: Message) -> Message {
+    message.draft.attachments = Vec::new();
+    without_text(message)
+}
+
 /// Its body, mentions and `meta` are gone.
-pub(crate) fn without_content(message: Message) -> Message {
+fn without_text(message: Message) -> Message {
     let draft = Draft {
         body: Body::Text(String::new()),
         mentions: Vec::new(),

@@ -25,6 +25,10 @@ pub struct Revised {
     /// It was deleted while it was pinned: the pins that are left.
     #[serde(default)]
     pub pins: Option<Vec<u64>>,
+    /// It was deleted: the media ids of the attachments that it lost.
+    // Only the last field may be skipped: a new field behind it ends the skipping.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub detached: Vec<SmolStr>,
 }
 
 /// See [`Event::Reacted`].

@@ -10,11 +10,12 @@ use crate::code::ErrorCode;
 use crate::command::Draft;
 use crate::ids::{ClientMsgId, UserId};
 use crate::limits;
+use crate::message::Attachment;
 
 /// What a sender writes. A field that is added here is in every form of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageContent {
-    /// UTF-8, 1..16384 bytes. Empty when the message has a `body_kind`.
+    /// UTF-8, 1..16384 bytes. Empty when the message has a `body_kind`, or only attachments.
     pub body: String,
     /// The seq it replies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -28,6 +29,54 @@ pub struct MessageContent {
     /// The sender's own JSON.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta: Option<Meta>,
+    /// Its files, at most 10.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub attachments: Vec<AttachmentPayload>,
+}
+
+/// A file of a message. In a send only `media_id` counts; a delivered message has the rest too.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct AttachmentPayload {
+    /// `GET /v1/media/{id}` gives its URL.
+    pub media_id: String,
+    /// As its uploader gave it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub name: Option<String>,
+    /// Detected from the content.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub content_type: Option<String>,
+    /// The size of the download.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub bytes: Option<u64>,
+    /// Of an image, pixels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub width: Option<u32>,
+    /// Of an image, pixels.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub height: Option<u32>,
+}
+
+impl AttachmentPayload {
+    /// For a send.
+    #[must_use]
+    pub fn new(media_id: impl Into<String>) -> Self {
+        Self { media_id: media_id.into(), ..Self::default() }
+    }
+
+    /// As clients see it.
+    #[must_use]
+    pub fn of(attachment: &Attachment) -> Self {
+        let Attachment { media_id, name, content_type, bytes, width, height } = attachment;
+        let is_resolved = !content_type.is_empty();
+        Self {
+            media_id: media_id.to_string(),
+            name: is_resolved.then(|| name.to_string()),
+            content_type: is_resolved.then(|| content_type.to_string()),
+            bytes: is_resolved.then_some(*bytes),
+            width: *width,
+            height: *height,
+        }
+    }
 }
 
 /// Any JSON value, to the byte as its sender wrote it: the order of keys, the digits of numbers,
@@ -60,7 +109,7 @@ impl Eq for Meta {}
 
 impl MessageContent {
     /// The names of its fields.
-    const FIELDS: [&str; 5] = ["body", "reply_to", "thread", "mentions", "meta"];
+    const FIELDS: [&str; 6] = ["body", "reply_to", "thread", "mentions", "meta", "attachments"];
 
     /// A text and nothing else.
     #[must_use]
@@ -77,6 +126,7 @@ impl MessageContent {
             thread: draft.thread,
             mentions: draft.mentions.iter().map(ToString::to_string).collect(),
             meta: draft.meta.clone().and_then(Meta::new),
+            attachments: draft.attachments.iter().map(AttachmentPayload::of).collect(),
         }
     }
 
@@ -85,9 +135,9 @@ impl MessageContent {
     /// # Errors
     /// `bad_request` or `too_large`, with words for people.
     pub fn into_draft(self, client_msg_id: ClientMsgId) -> Result<Draft, (ErrorCode, String)> {
-        let Self { body, reply_to, thread, mentions, meta } = self;
+        let Self { body, reply_to, thread, mentions, meta, attachments } = self;
         let too_large = |message| Err((ErrorCode::TooLarge, message));
-        if body.is_empty() {
+        if body.is_empty() && attachments.is_empty() {
             return Err((ErrorCode::BadRequest, "body is empty".into()));
         }
         if body.len() > limits::BODY_BYTES {
@@ -105,8 +155,11 @@ impl MessageContent {
             .collect::<Result<_, _>>()
             .map_err(|e| (ErrorCode::BadRequest, format!("mentions: {e}")))?;
         let meta = meta.map(|meta| meta.text().to_owned());
+        let attachments: Vec<_> =
+            attachments.into_iter().map(|named| Attachment::unresolved(named.media_id)).collect();
+        Attachment::check_all(&attachments)?;
         let draft = Draft::text(client_msg_id, body);
-        Ok(Draft { reply_to, thread, mentions, meta, ..draft })
+        Ok(Draft { reply_to, thread, mentions, meta, attachments, ..draft })
     }
 }
 
@@ -170,6 +223,7 @@ mod tests {
             thread: Some(1),
             mentions: vec!["bob".into()],
             meta: Meta::new("1".into()),
+            attachments: vec![AttachmentPayload::new("med_1")],
         };
         let printed: serde_json::Map<String, serde_json::Value> =
             serde_json::from_str(&serde_json::to_string(&content).unwrap()).unwrap();

@@ -217,7 +217,7 @@ impl SyncPayload {
 pub struct EditPayload {
     /// The message.
     pub seq: u64,
-    /// What it says from now on. A `reply_to` or `thread` changes nothing.
+    /// What it says from now on. `reply_to`, `thread` and `attachments` change nothing.
     #[serde(flatten, skip_deserializing)]
     pub content: MessageContent,
 }
@@ -366,6 +366,7 @@ impl RawEnvelope<'_> {
             }
             "message.edit" => {
                 let EditPayload { seq, content } = self.payload()?;
+                let content = MessageContent { attachments: Vec::new(), ..content };
                 let draft = content.into_draft(self.client_msg_id()?)?;
                 self.amend(seq, Amendment::Edit(draft))
             }

@@ -98,6 +98,7 @@ pub enum UserCommand {
 
 /// A change of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub enum Amendment {
     /// Its body, mentions and `meta` become those of this draft. What it replies to stays.
     Edit(Draft),

@@ -8,6 +8,7 @@ use crate::signal::Signal;
 
 /// A frame to the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub enum ToOwner {
     /// Do this.
     Command {

@@ -50,3 +50,9 @@ fn the_bytes_of_control_frames_stay() {
     let replies = samples::node_replies();
     check("node_reply", replies.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
 }
+
+#[test]
+fn the_bytes_of_attachments_stay() {
+    let bytes = postcard::to_stdvec(&samples::full_draft().attachments).unwrap();
+    check("attachments", [("image", bytes)]);
+}

@@ -57,7 +57,10 @@ fn every_numbered_form_is_read_with_fields_of_a_newer_node() {
     numbered_grows(second(samples::from_owner()));
     numbered_grows(second(samples::node_requests()));
     numbered_grows(second(samples::node_replies()));
-    numbered_grows(second(samples::commands()));
+    // A newer node writes the attachments before its own fields, even when there are none.
+    let is_send = |command: &Command| matches!(command, Command::User(UserCommand::Send(_)));
+    let others = second(samples::commands()).filter(|command| !is_send(command));
+    numbered_grows(others.chain([UserCommand::Send(samples::full_draft()).into()]));
     numbered_grows(second(samples::queries()));
     numbered_grows(second(samples::answers()));
     numbered_grows(second(samples::ends()));
@@ -73,7 +76,8 @@ fn every_record_is_read_with_fields_of_a_newer_node() {
         record_grows(&change);
     }
     record_grows(&samples::actor());
-    record_grows(&samples::draft());
+    record_grows(&samples::full_draft());
+    record_grows(&samples::full_draft().attachments[0]);
     record_grows(&samples::message());
     record_grows(&samples::created());
     record_grows(&samples::members_changed());
@@ -211,6 +215,8 @@ fn a_kind_of_a_newer_node_is_kept_byte_for_byte() {
 fn fields_of_a_newer_edge_stay_from_the_draft_to_the_log() {
     let mut fields = Vec::new();
     samples::draft().write_fields(&mut fields);
+    // No attachments.
+    fields.push(0);
     fields.extend(later());
     let draft = Draft::read_fields(&fields).unwrap();
     assert_eq!(draft.later.bytes(), later());

@@ -71,6 +71,7 @@ pub(super) fn revised() -> Revised {
         client_msg_id: ClientMsgId::new("e-1").unwrap(),
         fingerprint: 8,
         pins: Some(vec![3]),
+        detached: vec!["med_1".into()],
     }
 }
 
@@ -111,8 +112,22 @@ pub(super) fn draft() -> Draft {
         thread: None,
         mentions: vec![user("bob")],
         meta: Some(r#"{"b":1,"a":2}"#.into()),
+        attachments: Vec::new(),
         later: Default::default(),
     }
+}
+
+/// It has every field that this version knows.
+pub(super) fn full_draft() -> Draft {
+    let attachment = crate::message::Attachment {
+        media_id: "med_1".into(),
+        name: "a.png".into(),
+        content_type: "image/png".into(),
+        bytes: 100,
+        width: Some(4),
+        height: Some(3),
+    };
+    Draft { attachments: vec![attachment], ..draft() }
 }
 
 pub(super) fn created() -> Created {

@@ -9,6 +9,8 @@ impl UserCommand {
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
+            // An older owner would keep the attachments of a deleted message.
+            Self::Send(draft) if !draft.attachments.is_empty() => Some(Feature::Services),
             Self::CreateGroup { .. }
             | Self::OpenDirect { .. }
             | Self::Send(_)

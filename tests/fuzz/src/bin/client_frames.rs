@@ -25,7 +25,9 @@ fn keeps_the_limits(request: &Request, text: &str) {
         RequestBody::Send { draft, .. }
         | RequestBody::Amend { amendment: Amendment::Edit(draft), .. } => {
             let body = draft.body.text().expect("clients send texts");
-            assert!((1..=limits::BODY_BYTES).contains(&body.len()));
+            assert!(body.len() <= limits::BODY_BYTES);
+            assert!(!body.is_empty() || !draft.attachments.is_empty());
+            assert!(draft.attachments.len() <= limits::ATTACHMENTS);
             assert!(draft.mentions.len() <= limits::MENTIONS);
             let meta = draft.meta.as_deref().unwrap_or_default();
             assert!(meta.len() <= limits::META_BYTES);

@@ -132,6 +132,19 @@ fn a_retry_of_an_edited_message_is_recognised_from_its_row() {
 }
 
 #[test]
+fn an_edit_keeps_the_attachments_and_a_deletion_names_them() {
+    let (mut group, mut log) = talk();
+    let attachments = vec![wire::message::Attachment::unresolved("med_1")];
+    let picture = Draft { attachments: attachments.clone(), ..draft("b-2", "") };
+    ask(&mut group, &mut log, "bob", UserCommand::Send(picture).into());
+    let edited = revised(&ask(&mut group, &mut log, "bob", edit("e-1", 3, "a caption")));
+    assert_eq!(edited.draft.attachments, attachments);
+    let deleted = revised(&ask(&mut group, &mut log, "bob", delete("d-1", 3)));
+    assert_eq!(deleted.draft.attachments, []);
+    assert!(matches!(&log.last().unwrap().event, Event::Revised(it) if it.detached == ["med_1"]));
+}
+
+#[test]
 fn a_deleted_message_keeps_its_place_and_nothing_else() {
     let (mut group, mut log) = talk();
     ask(&mut group, &mut log, "ann", react("r-1", 2, "👍", true));

@@ -1,0 +1,46 @@
+//! Has the media service describe the attachments of a draft, before the draft goes to its home.
+
+use shard_client::calls;
+use wire::client::AttachmentPayload;
+use wire::command::{Actor, Draft, Refusal};
+use wire::limits::HTTP_BODY_BYTES;
+use wire::message::Attachment;
+use wire::service::{CallHead, Caller};
+use wire::{ConversationId, MessageId};
+
+use crate::session::frame::internal;
+use crate::shared::Shared;
+
+/// A draft without attachments costs nothing.
+///
+/// # Errors
+/// The service's refusal: a file is not ready, or the sender may not read it. Nothing was sent.
+pub(crate) async fn resolve(
+    shared: &Shared,
+    sender: &Actor,
+    conversation: ConversationId,
+    draft: &mut Draft,
+) -> Result<(), Refusal> {
+    if draft.attachments.is_empty() {
+        return Ok(());
+    }
+    let message_id = MessageId::derive(&conversation, &sender.user, &draft.client_msg_id);
+    let mut head = CallHead::new("media", "attach", sender.tenant.clone());
+    head.caller = Some(Caller { actor: sender.clone(), roles: Vec::new() });
+    head.path = vec![conversation.to_string(), message_id.to_string()];
+    head.path.extend(draft.attachments.iter().map(|attachment| attachment.media_id.to_string()));
+    let mut reply =
+        Box::pin(calls::call(&shared.world, &shared.route.mesh, head, calls::body(""))).await?;
+    let body = calls::read(&mut reply.body, HTTP_BODY_BYTES).await?;
+    let described: Vec<AttachmentPayload> =
+        serde_json::from_slice(&body).map_err(|_| internal())?;
+    let resolved: Option<_> = described.into_iter().map(resolved).collect();
+    draft.attachments = resolved.ok_or_else(internal)?;
+    Ok(())
+}
+
+fn resolved(described: AttachmentPayload) -> Option<Attachment> {
+    let AttachmentPayload { media_id, name, content_type, bytes, width, height } = described;
+    let (media_id, name, content_type) = (media_id.into(), name?.into(), content_type?.into());
+    Some(Attachment { media_id, name, content_type, bytes: bytes?, width, height })
+}
