@@ -1,1 +1,206 @@
-//! Stories of export.
+//! `hearth export` beside a local mesh: to a file, a real Kafka and a real NATS.
+
+#[path = "export/brokers.rs"]
+mod brokers;
+#[path = "export/schema.rs"]
+mod schema;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fs;
+use std::io::Write as _;
+use std::path::Path;
+use std::process::Command;
+use std::time::Duration;
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{eventually, eventually_within, http};
+use serde_json::{Value, json};
+
+use self::brokers::{Brokers, Process};
+
+/// A JVM starts slowly beside other tests.
+const BROKER_TIMEOUT: Duration = Duration::from_secs(240);
+
+/// Ann at one edge, and the names of the messages that she has sent.
+struct Ann {
+    edge: String,
+    token: String,
+    sent: BTreeSet<String>,
+}
+
+impl Ann {
+    fn of(mesh: &Mesh, tenant: &str, region: &str) -> Self {
+        Self { edge: mesh.edge(region), token: mesh.token_of(tenant, "ann"), sent: BTreeSet::new() }
+    }
+
+    /// Asks again while the home is away.
+    async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+        // With line breaks, which `meta` keeps.
+        let body = if body.is_null() { String::new() } else { format!("{body:#}") };
+        let answer = eventually(path, || async {
+            let asked = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            asked.await.ok().filter(|answer| answer.status < 500)
+        })
+        .await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
+        answer.body
+    }
+
+    async fn group(&self, home: &str) -> String {
+        let group = json!({"name": "lamp", "members": ["bob"], "home_region": home});
+        self.ask("POST", "/v1/groups", group).await["conversation_id"].as_str().unwrap().to_owned()
+    }
+
+    async fn send(&mut self, group: &str, count: usize) {
+        for _ in 0..count {
+            let name = format!("m-{}", self.sent.len());
+            let message = json!({"conversation_id": group, "client_msg_id": name, "body": "Grüße", "meta": {"a": 1}});
+            self.ask("POST", "/v1/messages", message).await;
+            self.sent.insert(name);
+        }
+    }
+
+    /// The records, if all her messages are among them. None may come before an earlier `ver`.
+    fn finds_all(&self, records: Vec<Value>) -> Option<Vec<Value>> {
+        let mut heads = BTreeMap::new();
+        for record in &records {
+            let head = heads.entry(record["conversation_id"].as_str()).or_insert(0);
+            let ver = record["ver"].as_u64().unwrap();
+            assert!(ver <= *head + 1, "after ver {head}: {record}");
+            *head = ver.max(*head);
+        }
+        let has = |name: &String| records.iter().any(|it| it["payload"]["client_msg_id"] == *name);
+        self.sent.iter().all(has).then_some(records)
+    }
+
+    async fn until_in_file(&self, file: &Path) -> Vec<Value> {
+        eventually("all messages in the file", || async {
+            let text = fs::read_to_string(file).ok().filter(|text| text.ends_with('\n'))?;
+            // A read may overlap the repair of a torn line.
+            let records = text.lines().map(|line| serde_json::from_str(line).ok());
+            self.finds_all(records.collect::<Option<_>>()?)
+        })
+        .await
+    }
+
+    async fn until_in_brokers(&self, brokers: &Brokers) {
+        let nats = || async { self.finds_all(Box::pin(brokers.in_nats()).await?) };
+        eventually_within(BROKER_TIMEOUT, "all messages in NATS", nats).await;
+        let kafka = || async { self.finds_all(Box::pin(brokers.in_kafka()).await?) };
+        eventually_within(BROKER_TIMEOUT, "all messages in Kafka", kafka).await;
+    }
+}
+
+fn export(mesh: &Mesh, dir: &Path, arguments: &str) -> Command {
+    let mut command = mesh.command(&["export"]);
+    command.args(arguments.split(' ')).current_dir(dir);
+    command
+}
+
+fn is_refused(mut export: Command, why: &str) {
+    let output = export.output().unwrap();
+    let told = String::from_utf8_lossy(&output.stderr);
+    assert!(!output.status.success() && told.contains(why), "{told}");
+}
+
+/// Changes of every exported type, and some that are nobody else's business.
+async fn amend_and_keep_secrets(ann: &Ann, group: &str) {
+    let messages = format!("/v1/conversations/{group}/messages");
+    ann.ask("PATCH", &format!("{messages}/1"), json!({"client_msg_id": "e", "body": "new"})).await;
+    ann.ask("PUT", &format!("{messages}/1/reactions/x?client_msg_id=r"), Value::Null).await;
+    ann.ask("DELETE", &format!("{messages}/2?client_msg_id=d"), Value::Null).await;
+    ann.ask("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["cem"]})).await;
+    ann.ask("PATCH", "/v1/users/me", json!({"display_name": "secret name"})).await;
+    ann.ask("PUT", "/v1/blocks/secret-foe", Value::Null).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
+    let mut mesh = Mesh::with_services("[egress.zones]\neu = [\"*.example.eu\"]\n");
+    let dir = tempfile::tempdir().unwrap();
+    let (dir, file) = (dir.path(), dir.path().join("chats"));
+    let mut pinned = Ann::of(&mesh, "demo-eu", "eu-west");
+    pinned.send(&pinned.group("eu-west").await, 1).await;
+    let mut ann = Ann::of(&mesh, "demo", "us-east");
+    let group = ann.group("eu-west").await;
+    // There and back: whichever log is read first, it is ahead of the other.
+    for region in ["ap-south", "eu-west"] {
+        ann.send(&group, 5).await;
+        mesh.must(&["conversation", "move", &group, "--to", region]);
+    }
+    amend_and_keep_secrets(&ann, &group).await;
+    ann.send(&group, 1).await;
+    let arguments = "file chats --zone global --cursor cursor";
+    let mut exporter = Process::run(export(&mesh, dir, arguments), dir.join("log"));
+    ann.until_in_file(&file).await;
+    is_refused(export(&mesh, dir, arguments), "another export");
+    is_refused(export(&mesh, dir, "file x --zone mars --cursor c"), "no zone");
+    is_refused(export(&mesh, dir, "nats 127.0.0.1:1 --zone eu --cursor c"), "[egress.zones]");
+    is_refused(export(&mesh, dir, "file x --zone eu --cursor chats"), "no cursor file");
+
+    // When this message is in the file, the cursors of all before it are saved.
+    ann.send(&group, 1).await;
+    ann.until_in_file(&file).await;
+    exporter.kill_9();
+    fs::File::options().append(true).open(&file).unwrap().write_all(b"{\"id\":\"torn").unwrap();
+    ann.send(&group, 3).await;
+    exporter.start();
+    ann.until_in_file(&file).await;
+    ann.send(&group, 3).await;
+    mesh.kill_9();
+    mesh.start();
+    ann.edge = mesh.edge("us-east");
+    ann.send(&group, 1).await;
+    ann.until_in_file(&file).await;
+    mesh.must(&["region", "kill", "eu-west"]);
+    ann.send(&group, 3).await;
+
+    let records = ann.until_in_file(&file).await;
+    schema::describes(&records);
+    let first = records.iter().filter(|it| it["payload"]["client_msg_id"] == "m-0");
+    assert_eq!(first.count(), 1, "it went on from its cursor");
+    for record in records {
+        assert!(record["tenant"] == "demo" && !record.to_string().contains("secret"), "{record}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn kafka_and_nats_lose_nothing_when_either_side_is_killed() {
+    let dir = tempfile::tempdir().unwrap();
+    let dir = dir.path();
+    let Some(mut brokers) = Brokers::start(dir) else { return };
+    let mesh = Mesh::with_services(&format!("[egress.zones]\neu = [\"{}\"]\n", brokers.host));
+    let mut ann = Ann::of(&mesh, "demo-eu", "eu-west");
+    let groups =
+        [ann.group("eu-west").await, ann.group("eu-west").await, ann.group("eu-west").await];
+    let talk = async |ann: &mut Ann| {
+        for group in &groups {
+            ann.send(group, 4).await;
+        }
+    };
+    ann.until_in_brokers(&brokers).await;
+    let mut exporters = [("kafka", " --sasl plain"), ("nats", "")].map(|(sink, more)| {
+        let login = "--tls-ca access/ca.pem --user hearth --password-file access/password";
+        let to = brokers.address(sink);
+        let arguments = format!("{sink} {to} --zone eu --cursor {sink}.cursor {login}{more}");
+        Process::run(export(&mesh, dir, &arguments), dir.join(format!("to-{sink}.log")))
+    });
+    talk(&mut ann).await;
+    ann.until_in_brokers(&brokers).await;
+
+    brokers.kafka.kill_9();
+    brokers.nats.kill_9();
+    let marks = exporters.each_ref().map(|exporter| exporter.logged().len());
+    talk(&mut ann).await;
+    // Each is killed with records in hand that no broker has confirmed.
+    for (exporter, mark) in exporters.iter_mut().zip(marks) {
+        let has_failed = || async { exporter.logged()[mark..].find("did not confirm") };
+        eventually("a write that fails", has_failed).await;
+        exporter.kill_9();
+        exporter.start();
+    }
+    brokers.kafka.start();
+    brokers.nats.start();
+    talk(&mut ann).await;
+    ann.until_in_brokers(&brokers).await;
+}

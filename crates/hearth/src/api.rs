@@ -12,11 +12,22 @@
 //! | `POST /v1/sessions/end?tenant=&user=` | 200, [`EndedSessions`], of all edges that run |
 //! | `POST /v1/conversations/{id}/move/{region}` | 200, [`MoveStatus`], once it is served there |
 //! | `POST /v1/links/{a}/{b}/cut`, `/heal` | 200, [`LinkStatus`] |
+//! | `POST /v1/export` | 200, the log of a zone: see [`ExportRequest`] |
 //! | anything that cannot be done | 4xx or 5xx, [`ControlProblem`] |
 
 pub(crate) mod client;
 
 use serde::{Deserialize, Serialize};
+
+/// `POST /v1/export`. The answer has an [`export::Batch`] a line, for as long as the caller reads.
+#[derive(Debug, Serialize, Deserialize)]
+pub(crate) struct ExportRequest {
+    pub(crate) zone: String,
+    /// Where the records go.
+    pub(crate) hosts: Vec<String>,
+    /// None: only check the zone and the hosts.
+    pub(crate) from: Option<export::Cursors>,
+}
 
 /// What a region is doing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -8,7 +8,7 @@ use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    admin, chat, check, console, conversation, region, replay, sessions, sim, token,
+    admin, chat, check, console, conversation, export, region, replay, sessions, sim, token,
 };
 use crate::local_mesh::up;
 use crate::runtime::wait_for;
@@ -45,6 +45,7 @@ enum Command {
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
+    Export(export::Options),
     Admin(admin::Options),
 }
 
@@ -104,6 +105,7 @@ impl Cli {
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),
+            Command::Export(options) => wait_for(export::run(options)),
             Command::Admin(options) => admin::run(options),
         }
     }

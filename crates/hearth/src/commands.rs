@@ -6,6 +6,7 @@ pub(crate) mod chat;
 pub(crate) mod check;
 pub(crate) mod console;
 pub(crate) mod conversation;
+pub(crate) mod export;
 pub(crate) mod region;
 pub(crate) mod replay;
 pub(crate) mod sessions;

@@ -34,7 +34,7 @@ mod proxies;
 mod redis;
 mod reload;
 mod reports;
-mod site;
+pub(crate) mod site;
 mod status;
 pub(crate) mod store;
 mod tls;

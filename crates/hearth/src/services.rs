@@ -15,6 +15,7 @@ use serde::Deserialize;
 use service::{Egress, Service, Site, SiteOptions, StartError};
 use store::Store;
 use topology::World;
+use topology::world::Zone;
 use wire::version::Features;
 
 /// A node runs the services whose sections stand in the file.
@@ -98,6 +99,28 @@ impl Services {
         }
         service::server::start(&site, handlers);
         Ok((site, consumers))
+    }
+
+    /// The zone of this name, if its data may go to all these hosts.
+    pub(crate) fn exportable<'a>(
+        &self,
+        world: &'a World,
+        name: &str,
+        hosts: &[String],
+    ) -> anyhow::Result<&'a Zone> {
+        let zone = world.zone_by_name(name).with_context(|| {
+            let known: Vec<_> = world.zones.iter().map(|zone| zone.name.as_str()).collect();
+            format!("no zone {name:?}; there are: {}", known.join(", "))
+        })?;
+        let egress =
+            Egress::new(self.egress.clone(), &self.config_dir, world, Arc::new(net::OsNet))
+                .context("[egress]")?;
+        for host in hosts {
+            egress
+                .check_host(zone.id, host)
+                .with_context(|| format!("[egress.zones] {name} does not list {host}"))?;
+        }
+        Ok(zone)
     }
 
     fn enabled(&self) -> impl Iterator<Item = (&'static str, Start)> {

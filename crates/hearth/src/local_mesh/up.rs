@@ -11,6 +11,7 @@ mod console;
 mod control;
 mod copy;
 mod data;
+mod export;
 mod greeting;
 mod material;
 mod node;

@@ -130,7 +130,7 @@ impl Site {
     }
 }
 
-fn read_world(path: &Path) -> anyhow::Result<World> {
+pub(crate) fn read_world(path: &Path) -> anyhow::Result<World> {
     let file = path.display();
     let text = fs::read_to_string(path).with_context(|| format!("cannot read the world {file}"))?;
     World::parse(&text).map_err(|mistakes| anyhow::anyhow!("{file}: {mistakes}"))

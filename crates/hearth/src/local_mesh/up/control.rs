@@ -3,6 +3,7 @@
 
 use std::sync::Arc;
 
+use axum::body::Body;
 use axum::extract::{Path, Query, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
@@ -15,7 +16,8 @@ use wire::NodeId;
 use super::LocalWorld;
 use super::region::Region;
 use crate::api::{
-    ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus,
+    ControlProblem, EndedSessions, ExportRequest, FailoverStatus, LinkStatus, MoveStatus,
+    RegionStatus,
 };
 use crate::assembly::Failing;
 
@@ -31,6 +33,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
         .route("/v1/conversations/{id}/move/{region}", post(move_conversation))
         .route("/v1/sessions/end", post(end_sessions))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
+        .route("/v1/export", post(export))
         .layer(middleware::from_fn(move |request, next| admit(Arc::clone(&token), request, next)))
         .with_state(mesh)
 }
@@ -92,6 +95,13 @@ async fn move_conversation(
     let core = mesh.a_core(|other| other.id == to.id).map_err(conflict)?;
     let world = Arc::clone(&mesh.material.world);
     to_the_end(async move { core.move_conversation(&world, &id, &region).await }).await.map(Json)
+}
+
+async fn export(
+    State(mesh): State<Arc<LocalWorld>>,
+    Json(asked): Json<ExportRequest>,
+) -> Result<Body, Problem> {
+    super::export::lines(&mesh, asked).await.map_err(conflict)
 }
 
 /// Of an order to end sessions.

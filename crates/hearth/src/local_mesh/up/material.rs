@@ -43,7 +43,7 @@ pub(super) struct Material {
     redis: BTreeMap<ZoneId, RedisOptions>,
     wan: bool,
     pub(super) limits: UpLimits,
-    services: Services,
+    pub(super) services: Services,
     /// Absolute.
     data_dir: PathBuf,
 }

@@ -1,0 +1,52 @@
+//! A file with a record a line. It is opened for each write, so it may be renamed at any time.
+
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
+use std::path::{Path, PathBuf};
+
+use async_trait::async_trait;
+
+use super::{Sink, SinkError, failed};
+use crate::record::Record;
+
+pub struct File(pub PathBuf);
+
+#[async_trait]
+impl Sink for File {
+    async fn write(&mut self, records: &[Record]) -> Result<(), SinkError> {
+        let lines: String = records.iter().flat_map(|record| [&record.json, "\n"]).collect();
+        let path = self.0.clone();
+        let appended = tokio::task::spawn_blocking(move || append(&path, &lines)).await;
+        appended.map_err(failed)?.map_err(|error| failed(format!("{}: {error}", self.0.display())))
+    }
+}
+
+fn append(path: &Path, lines: &str) -> io::Result<()> {
+    let mut file =
+        OpenOptions::new().create(true).read(true).append(true).mode(0o600).open(path)?;
+    file.lock()?;
+    // A crash may have left half a line. Its cursor has not moved, so it comes again.
+    let whole = whole_lines_bytes(&file)?;
+    file.set_len(whole)?;
+    if whole == 0
+        && let Some(folder) = fs::canonicalize(path)?.parent()
+    {
+        // The name of a new file must be on disk before the cursors are.
+        fs::File::open(folder)?.sync_all()?;
+    }
+    file.write_all(lines.as_bytes())?;
+    file.sync_data()
+}
+
+fn whole_lines_bytes(file: &fs::File) -> io::Result<u64> {
+    let (mut end, mut last) = (file.metadata()?.len(), [0]);
+    while end > 0 {
+        file.read_exact_at(&mut last, end - 1)?;
+        if last == *b"\n" {
+            break;
+        }
+        end -= 1;
+    }
+    Ok(end)
+}

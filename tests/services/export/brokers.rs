@@ -1,0 +1,166 @@
+//! A real Kafka (KRaft, one node) and a real nats-server. Both demand TLS and a password.
+
+use std::fs::{self, File};
+use std::net::Ipv4Addr;
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use async_nats::jetstream::{self, stream};
+use rskafka::BackoffConfig;
+use rskafka::client::partition::UnknownTopicHandling;
+use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
+use serde_json::Value;
+use test_cluster::{Access, Reaper, maven, skip};
+
+const PARTITIONS: i32 = 3;
+
+/// A program that can be killed and started again. A failing test shows the end of its log.
+pub(super) struct Process {
+    command: Command,
+    log: PathBuf,
+    child: Option<Child>,
+    reaper: Reaper,
+}
+
+impl Process {
+    pub(super) fn run(mut command: Command, log: PathBuf) -> Self {
+        let file = File::create(&log).unwrap();
+        command.stdin(Stdio::null()).stdout(file.try_clone().unwrap()).stderr(file);
+        let mut process = Self { command, log, child: None, reaper: Reaper::start() };
+        process.start();
+        process
+    }
+
+    pub(super) fn start(&mut self) {
+        self.reaper.process(self.child.insert(self.command.spawn().unwrap()).id());
+    }
+
+    pub(super) fn kill_9(&mut self) {
+        if let Some(mut child) = self.child.take() {
+            _ = child.kill();
+            _ = child.wait();
+            self.reaper.gone(child.id());
+        }
+    }
+
+    pub(super) fn logged(&self) -> String {
+        fs::read_to_string(&self.log).unwrap_or_default()
+    }
+}
+
+impl Drop for Process {
+    fn drop(&mut self) {
+        self.kill_9();
+        if std::thread::panicking() {
+            let logged = self.logged();
+            let lines: Vec<_> = logged.lines().collect();
+            let end = lines[lines.len().saturating_sub(15)..].join("\n");
+            eprintln!("{}:\n{end}", self.log.display());
+        }
+    }
+}
+
+pub(super) struct Brokers {
+    pub(super) kafka: Process,
+    pub(super) nats: Process,
+    /// A loopback address of their own, so that nobody takes their ports while they are dead.
+    pub(super) host: Ipv4Addr,
+    pub(super) access: Access,
+}
+
+impl Brokers {
+    /// None when this machine lacks a program.
+    pub(super) fn start(dir: &Path) -> Option<Self> {
+        let runs = |program: &&str| Command::new(program).arg("--version").output().is_ok();
+        let nats = ["nats-server", "/usr/sbin/nats-server"].into_iter().find(runs);
+        let Some(nats) = nats.filter(|_| runs(&"mvn")) else {
+            skip("the export to real brokers: install nats-server, JDK 17 and Maven");
+            return None;
+        };
+        let host = Ipv4Addr::new(127, 92, rand::random(), rand::random_range(1..255));
+        let access = Access::make(&dir.join("access"), &[host.into()]);
+        let (mut nats, pem) = (Command::new(nats), access.file("server.pem"));
+        nats.args(["--addr", &host.to_string(), "--port", "14222", "--jetstream", "--store_dir"]);
+        nats.arg(dir.join("nats")).args(["--tls", "--tlscert"]).arg(&pem).arg("--tlskey").arg(&pem);
+        nats.args(["--user", &access.user(), "--pass", &access.text("password")]);
+        let kafka = Process::run(kafka(dir, host, &access), dir.join("kafka.log"));
+        Some(Self { kafka, nats: Process::run(nats, dir.join("nats.log")), host, access })
+    }
+
+    pub(super) fn address(&self, of: &str) -> String {
+        format!("{}:{}", self.host, if of == "kafka" { 19092 } else { 14222 })
+    }
+
+    /// All records of the topic, which the first call creates. None while Kafka does not answer.
+    pub(super) async fn in_kafka(&self) -> Option<Vec<Value>> {
+        let login = Credentials::new(self.access.user(), self.access.text("password"));
+        let deadline = Some(Duration::from_secs(1));
+        let builder = ClientBuilder::new(vec![self.address("kafka")])
+            .backoff_config(BackoffConfig { deadline, ..BackoffConfig::default() })
+            .tls_config(self.access.tls())
+            .sasl_config(SaslConfig::Plain(login));
+        let client = builder.build().await.ok()?;
+        if client.list_topics().await.ok()?.is_empty() {
+            let controller = client.controller_client().ok()?;
+            controller.create_topic("hearth", PARTITIONS, 1, 30_000).await.ok()?;
+        }
+        let mut all: Vec<Value> = Vec::new();
+        for n in 0..PARTITIONS {
+            let partition = client.partition_client("hearth", n, UnknownTopicHandling::Error);
+            let (found, _) = partition.await.ok()?.fetch_records(0, 1..1 << 25, 0).await.ok()?;
+            let elsewhere = all.len();
+            for found in found {
+                let record: Value = serde_json::from_slice(&found.record.value.unwrap()).unwrap();
+                let key = String::from_utf8(found.record.key.unwrap()).unwrap();
+                assert_eq!(record["conversation_id"], key);
+                assert!(all[..elsewhere].iter().all(|other| other["conversation_id"] != key));
+                all.push(record);
+            }
+        }
+        Some(all)
+    }
+
+    /// All records of the stream, which the first call creates. None while NATS does not answer.
+    pub(super) async fn in_nats(&self) -> Option<Vec<Value>> {
+        let options = async_nats::ConnectOptions::new()
+            .tls_client_config((*self.access.tls()).clone())
+            .user_and_password(self.access.user(), self.access.text("password"));
+        let context = jetstream::new(options.connect(self.address("nats")).await.ok()?);
+        let (name, subjects) = ("chats".to_owned(), vec!["hearth.>".to_owned()]);
+        let config = stream::Config { name, subjects, ..stream::Config::default() };
+        let stream = context.get_or_create_stream(config).await.ok()?;
+        let mut all = Vec::new();
+        for sequence in 1..=stream.cached_info().state.last_sequence {
+            let message = stream.get_raw_message(sequence).await.ok()?;
+            let record: Value = serde_json::from_slice(&message.payload).unwrap();
+            let [id, tenant, conversation] =
+                ["id", "tenant", "conversation_id"].map(|field| record[field].as_str().unwrap());
+            assert_eq!(message.subject.as_str(), format!("hearth.{tenant}.{conversation}"));
+            assert_eq!(message.headers.get("Nats-Msg-Id").unwrap().as_str(), id);
+            all.push(record);
+        }
+        Some(all)
+    }
+}
+
+/// Formats the storage of a broker, and returns the command that starts it.
+fn kafka(dir: &Path, host: Ipv4Addr, access: &Access) -> Command {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    let jars = maven::jars(&root.join("services/export/pom.xml"), &root.join("../target/kafka"));
+    let properties = include_str!("kafka.properties")
+        .replace("@HOST@", &host.to_string())
+        .replace("@PASSWORD@", &access.text("password"));
+    fs::write(dir.join("kafka.properties"), properties).unwrap();
+    let java = |arguments: &str| {
+        let mut java = Command::new("java");
+        java.args(["-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"]);
+        java.args(["-Dorg.slf4j.simpleLogger.defaultLogLevel=warn", "-cp"]).arg(jars.join("*"));
+        java.args(arguments.split(' ')).current_dir(dir);
+        java
+    };
+    let format = "kafka.tools.StorageTool format -t aGVhcnRoLXRlc3Qta2Fma2 -c kafka.properties";
+    let formatted = java(format).output().unwrap();
+    assert!(formatted.status.success(), "{formatted:?}");
+    java("kafka.Kafka kafka.properties")
+}

@@ -1,0 +1,75 @@
+//! Holds `docs/export.schema.json` and `docs/export.asyncapi.yaml` against exported records.
+
+use std::collections::BTreeSet;
+
+use serde_json::{Value, json};
+
+const SCHEMA: &str = include_str!("../../../docs/export.schema.json");
+const ASYNCAPI: &str = include_str!("../../../docs/export.asyncapi.yaml");
+
+/// Each record fits, no field of one is missing in the schema, and each type is among them.
+pub(super) fn describes(records: &[Value]) {
+    let schema: Value = serde_json::from_str(SCHEMA).unwrap();
+    let mut seen = BTreeSet::new();
+    let forms = schema["oneOf"].as_array().unwrap();
+    for record in records {
+        assert!(fits(&schema, &schema, record), "{record}");
+        let n = forms.iter().position(|form| fits(&schema, form, record)).unwrap();
+        let payload = resolved(&schema, &forms[n]["properties"]["payload"]["$ref"]);
+        for (value, described) in [(record, &schema), (&record["payload"], payload)] {
+            for field in value.as_object().unwrap().keys() {
+                assert!(described["properties"].get(field).is_some(), "{field} of {record}");
+            }
+        }
+        seen.insert(n);
+    }
+    assert_eq!(seen.len(), forms.len(), "the story makes a record of each type");
+}
+
+fn resolved<'a>(root: &'a Value, reference: &Value) -> &'a Value {
+    root.pointer(&reference.as_str().unwrap()[1..]).unwrap_or_else(|| panic!("no {reference}"))
+}
+
+/// The few keywords of JSON Schema that the file uses; any other fails the test.
+fn fits(root: &Value, schema: &Value, value: &Value) -> bool {
+    schema.as_object().unwrap().iter().all(|(keyword, rule)| {
+        let list = || rule.as_array().unwrap().iter();
+        match keyword.as_str() {
+            "$schema" | "title" | "description" | "definitions" => true,
+            "$ref" => fits(root, resolved(root, rule), value),
+            "const" => rule == value,
+            "enum" => list().any(|allowed| allowed == value),
+            "oneOf" => list().filter(|form| fits(root, form, value)).count() == 1,
+            "required" => list().all(|field| value.get(field.as_str().unwrap()).is_some()),
+            "items" => value.as_array().into_iter().flatten().all(|item| fits(root, rule, item)),
+            "properties" => rule.as_object().unwrap().iter().all(|(field, schema)| {
+                value.get(field).is_none_or(|value| fits(root, schema, value))
+            }),
+            "type" => match value {
+                Value::Null => false,
+                Value::Bool(_) => rule == "boolean",
+                Value::Number(number) => rule == "integer" && number.is_u64(),
+                Value::String(_) => rule == "string",
+                Value::Array(_) => rule == "array",
+                Value::Object(_) => rule == "object",
+            },
+            other => panic!("the keyword {other} is not checked"),
+        }
+    })
+}
+
+#[test]
+fn the_asyncapi_names_the_schema_and_its_example_fits() {
+    let schema: Value = serde_json::from_str(SCHEMA).unwrap();
+    let api: Value = serde_saphyr::from_str(ASYNCAPI).unwrap();
+    assert_eq!(api["channels"]["nats"]["address"], "hearth.{tenant}.{conversation_id}");
+    for sink in ["kafka", "nats"] {
+        let channel = resolved(&api, &api["operations"][sink]["channel"]["$ref"]);
+        let message = resolved(&api, &channel["messages"]["record"]["$ref"]);
+        assert_eq!(message["payload"]["$ref"], "./export.schema.json");
+        let mut example = message["examples"][0]["payload"].clone();
+        assert!(fits(&schema, &schema, &example));
+        example["payload"]["seq"] = json!("one");
+        assert!(!fits(&schema, &schema, &example));
+    }
+}
