@@ -1,1 +1,172 @@
-//! Stories of search.
+//! Search over three regions, and the same answers from both engines.
+
+#[path = "search/conformance.rs"]
+mod conformance;
+#[path = "search/opensearch.rs"]
+mod opensearch;
+#[path = "search/user.rs"]
+mod user;
+
+use std::fs;
+use std::path::{Path, PathBuf};
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{eventually, http};
+use serde_json::json;
+
+use self::opensearch::OpenSearch;
+use self::user::User;
+
+const EU: &str = "eu-west";
+
+/// The files under a folder, which may change meanwhile.
+fn files(dir: &Path) -> Vec<PathBuf> {
+    let paths = fs::read_dir(dir).into_iter().flatten().flatten().map(|entry| entry.path());
+    paths.flat_map(|path| if path.is_dir() { files(&path) } else { vec![path] }).collect()
+}
+
+fn index_files(mesh: &Mesh, region: &str) -> Vec<PathBuf> {
+    files(&mesh.dir().join(region).join("services/search"))
+}
+
+/// Whether an embedded index has this word. A term dictionary keeps the bytes of a word in a row
+/// only when they are rare, and backwards, each with a byte of its own behind it.
+fn is_indexed_in(mesh: &Mesh, region: &str, word: &str) -> bool {
+    // Neighbours may share its first and its last character.
+    let middle = &word.as_bytes()[2..word.len() - 2];
+    index_files(mesh, region).iter().any(|file| {
+        let bytes = fs::read(file).unwrap_or_default();
+        bytes.windows(middle.len() * 2).any(|it| it.iter().step_by(2).eq(middle.iter().rev()))
+    })
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn both_engines_give_the_same_answers_and_a_lost_index_comes_back() {
+    let Some(server) = OpenSearch::start().await else { return };
+    let url = &server.url;
+    let mesh = Mesh::with_services(&format!(
+        "[search]\npurge_after_s = 1\n[search.opensearch.eu]\nurl = '{url}'\nshards = 2\nreplicas = 0"
+    ));
+    tokio::join!(
+        Box::pin(conformance::run(&mesh, "demo", "embedded")),
+        Box::pin(conformance::run(&mesh, "demo-eu", "opensearch")),
+    );
+
+    let (pinned, other) =
+        (User::at(&mesh, EU, "demo-eu", "zoe"), User::at(&mesh, EU, "demo", "zoe"));
+    for (user, word) in [(&pinned, "inside"), (&other, "outside")] {
+        user.say(&user.group(&[]).await, word).await;
+        user.finds(word, &[word]).await;
+    }
+    let ask = async |method, path: &str| http::request(method, url, path, None, "").await.unwrap();
+    assert_eq!(ask("GET", "/hearth-*/_count?q=words:outside").await.body["count"], 0);
+    assert!(ask("GET", "/hearth-*/_count?q=words:inside").await.body["count"].as_u64() > Some(0));
+
+    eventually("no index", || async {
+        (ask("DELETE", "/hearth-*").await.status == 200).then_some(())
+    })
+    .await;
+    pinned.finds("inside", &["inside"]).await;
+
+    // Without its cluster a zone has no search. Its messages and the other zone go on.
+    drop(server);
+    assert_eq!(pinned.search("inside").await.code(), "home_unavailable");
+    pinned.say(&pinned.group(&[]).await, "still here").await;
+    other.finds("outside", &["outside"]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_region_finds_a_message_across_moves_kills_and_damage() {
+    let mut mesh = Mesh::with_services("[search]\npurge_after_s = 1\nlanguages.demo-eu = 'german'");
+    let regions = mesh.regions();
+    let everywhere = |mesh: &Mesh| [0, 1, 2].map(|n| User::at(mesh, &regions[n], "demo", "ann"));
+    let ann = everywhere(&mesh);
+    for (ann, region) in ann.iter().zip(&regions) {
+        ann.finds("lamp", &[]).await;
+        assert!(index_files(&mesh, region).is_empty(), "no message, no index");
+    }
+    a_pinned_tenant_is_indexed_in_its_zone_alone(&mesh).await;
+
+    let group = ann[0].group(&[]).await;
+    let wish = json!({"name": "local", "members": [], "durability": "region"});
+    let local = ann[2].create("/v1/groups", wish).await;
+    ann[2].say(&local, "lamp local").await;
+    let first = ann[0].say(&group, "candle one").await;
+    mesh.must(&["conversation", "move", &group, "--to", &regions[1]]);
+    ann[0].edit(&group, &first, "lamp one").await;
+    for ann in &ann {
+        ann.finds("lamp", &["lamp one", "lamp local"]).await;
+    }
+
+    // Nobody can vouch for the single-region group now.
+    mesh.must(&["region", "kill", &regions[2]]);
+    ann[0].say(&group, "lamp two").await;
+    eventually("the hits of the living regions", || async {
+        let page = ann[0].search("lamp").await.body;
+        assert_ne!(page["complete"], true, "{page}");
+        (user::snippets(&page) == ["lamp two", "lamp one"]).then_some(())
+    })
+    .await;
+    mesh.must(&["region", "restore", &regions[2]]);
+    ann[2].finds("lamp", &["lamp two", "lamp one", "lamp local"]).await;
+
+    // One index goes on from its commit, one has wrong bytes, and one is half made.
+    ann[0].say(&group, "lamp three").await;
+    mesh.kill_9();
+    for (region, ending, left) in [(&regions[1], ".idx", "garbage"), (&regions[2], "meta.json", "")]
+    {
+        let mut hit = index_files(&mesh, region);
+        hit.retain(|file| file.to_string_lossy().ends_with(ending));
+        assert!(!hit.is_empty());
+        hit.iter().for_each(|file| fs::write(file, left).unwrap());
+    }
+    mesh.start();
+    for ann in everywhere(&mesh) {
+        ann.finds("lamp", &["lamp three", "lamp two", "lamp one", "lamp local"]).await;
+    }
+}
+
+async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
+    let (secret, control) = ("драгоценность", "λογαριασμο");
+    let (pinned, namesake) =
+        (User::at(mesh, EU, "demo-eu", "ann"), User::at(mesh, EU, "demo", "ann"));
+    let group = pinned.group(&[]).await;
+    let sent = pinned.say(&group, secret).await;
+    pinned.say(&group, "Häuser").await;
+    namesake.say(&namesake.group(&[]).await, control).await;
+    pinned.finds("Haus", &["Häuser"]).await;
+    pinned.finds(secret, &[secret]).await;
+    pinned.finds(control, &[]).await;
+    assert_eq!(namesake.search(&format!("{secret}&conversation_id={group}")).await.status, 404);
+    for region in &mesh.regions() {
+        let namesake = User::at(mesh, region, "demo", "ann");
+        namesake.finds(control, &[control]).await;
+        namesake.finds(secret, &[]).await;
+        assert!(is_indexed_in(mesh, region, control), "in {region}");
+        assert_eq!(is_indexed_in(mesh, region, secret), region == EU, "in {region}");
+        let answer = User::at(mesh, region, "demo-eu", "ann").search(secret).await;
+        assert_eq!(answer.status == 421, region != EU);
+    }
+    pinned.delete(&group, &sent).await;
+    eventually("a purged index", || async { (!is_indexed_in(mesh, EU, secret)).then_some(()) })
+        .await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_namesake_of_another_tenant_in_the_same_index_finds_nothing() {
+    let world = tempfile::NamedTempFile::new().unwrap();
+    let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\n";
+    fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();
+    let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
+    let [ann, rival] = ["demo", "rival"].map(|tenant| User::at(&mesh, EU, tenant, "ann"));
+    let group = ann.group(&[]).await;
+    rival.say(&rival.group(&[]).await, "plan b").await;
+    ann.say(&group, "plan a1").await;
+    ann.say(&group, "plan a2").await;
+    ann.finds("plan", &["plan a2", "plan a1"]).await;
+    let cursor = ann.page("plan&limit=1").await["next"].as_str().unwrap().to_owned();
+    for q in ["plan", "pl*&sender=ann", &format!("plan&cursor={cursor}")] {
+        rival.finds(q, &["plan b"]).await;
+    }
+    rival.finds(&format!("plan&conversation_id={group}"), &[]).await;
+}

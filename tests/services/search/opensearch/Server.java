@@ -4,12 +4,12 @@ import org.opensearch.Version;
 import org.opensearch.common.settings.Settings;
 import org.opensearch.node.InternalSettingsPreparer;
 import org.opensearch.node.Node;
-import org.opensearch.plugins.PluginInfo;
+import org.opensearch.transport.Netty4Plugin;
 
 /** One OpenSearch node on loopback. Argument: its folder. It writes its address to logs/http.ports. */
 public class Server extends Node {
-    Server(Settings settings, PluginInfo transport) {
-        super(InternalSettingsPreparer.prepareEnvironment(settings, Map.of(), null, () -> "test"), List.of(transport), false);
+    Server(Settings settings) {
+        super(InternalSettingsPreparer.prepareEnvironment(settings, Map.of(), null, () -> "test"), List.of(Netty4Plugin.class), false);
     }
 
     public static void main(String[] args) throws Exception {
@@ -23,8 +23,7 @@ public class Server extends Node {
             .put("cluster.routing.allocation.disk.threshold_enabled", false)
             .put("indices.breaker.total.use_real_memory", false)
             .build();
-        String netty = "org.opensearch.transport.Netty4Plugin";
-        new Server(settings, new PluginInfo(netty, netty, "classpath", Version.CURRENT, "17", netty, null, List.of(), false)).start();
+        new Server(settings).start();
         Thread.currentThread().join();
     }
 }

@@ -1,0 +1,61 @@
+//! One real OpenSearch node, from the jars that `opensearch/pom.xml` pins.
+
+use std::fs::{self, File};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+
+use hearth_stories::{HANG_TIMEOUT, eventually_within};
+use tempfile::TempDir;
+use test_cluster::{Reaper, maven};
+
+/// Killed when dropped.
+pub(super) struct OpenSearch {
+    pub(super) url: String,
+    process: Child,
+    reaper: Reaper,
+    home: TempDir,
+}
+
+impl OpenSearch {
+    /// None: it cannot run here; a line says so.
+    pub(super) async fn start() -> Option<Self> {
+        if ["javac", "mvn"].iter().any(|it| Command::new(it).arg("-version").output().is_err()) {
+            test_cluster::skip("tests on a real OpenSearch: install JDK 17 and Maven");
+            return None;
+        }
+        let tests = Path::new(env!("CARGO_MANIFEST_DIR"));
+        let recipe = tests.join("services/search/opensearch");
+        let jars = maven::jars(&recipe.join("pom.xml"), &tests.join("../target/opensearch"));
+        let home = tempfile::tempdir().unwrap();
+        fs::create_dir(home.path().join("logs")).unwrap();
+        let output = File::create(home.path().join("output")).unwrap();
+        let process = Command::new("java")
+            .args(["-Xmx384m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp"])
+            .args([&jars.join("*"), &recipe.join("Server.java"), home.path()])
+            .stdin(Stdio::null())
+            .stdout(output.try_clone().unwrap())
+            .stderr(output)
+            .spawn()
+            .unwrap();
+        let mut server = Self { url: String::new(), process, reaper: Reaper::start(), home };
+        server.reaper.process(server.process.id());
+        let listens = || std::future::ready(server.address());
+        let address = eventually_within(HANG_TIMEOUT * 4, "OpenSearch", listens).await;
+        server.url = format!("http://{}", address.trim());
+        Some(server)
+    }
+
+    fn address(&mut self) -> Option<String> {
+        let read = |file| fs::read_to_string(self.home.path().join(file)).ok();
+        assert_eq!(self.process.try_wait().unwrap(), None, "{}", read("output").unwrap());
+        read("logs/http.ports")
+    }
+}
+
+impl Drop for OpenSearch {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        self.reaper.gone(self.process.id());
+    }
+}
