@@ -862,6 +862,208 @@ paths:
         "200": { description: The bytes are stored. }
         default: { $ref: "#/components/responses/Problem" }
   # hooks
+  /v1/conversations/{id}/hooks:
+    post:
+      operationId: createHook
+      tags: [hooks]
+      summary: Make an incoming webhook
+      description: Admins and owners of a group or channel may. The URL is shown once.
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      requestBody:
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Named" }
+      responses:
+        "201":
+          description: The hook, with its URL.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Hook" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listHooks
+      tags: [hooks]
+      summary: List incoming webhooks
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+      responses:
+        "200":
+          description: The hooks, without their URLs.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/HookList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/conversations/{id}/hooks/{hook_id}:
+    delete:
+      operationId: deleteHook
+      tags: [hooks]
+      summary: Delete an incoming webhook
+      parameters:
+        - $ref: "#/components/parameters/ConversationId"
+        - { name: hook_id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: Its URL no longer works.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/hooks/{secret}:
+    post:
+      operationId: postToHook
+      tags: [hooks]
+      summary: Post as a hook
+      description: The URL is the credential. The JSON may also come in the form field `payload`.
+      security: []
+      parameters:
+        - { name: secret, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - { name: Idempotency-Key, in: header, description: Counts as `client_msg_id`., schema: { type: string } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/HookPost" }
+      responses:
+        "200":
+          description: The ack, or `ok` for a body of Slack's shape.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AckPayload" }
+            text/plain:
+              schema: { type: string }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/hooks/{secret}/{format}:
+    post:
+      operationId: postToHookWithSuffix
+      tags: [hooks]
+      summary: Post as a hook
+      description: For senders that append `/slack` or `/discord`. The body decides how it is read.
+      security: []
+      parameters:
+        - { name: secret, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - { name: format, in: path, required: true, schema: { type: string, minLength: 1 } }
+        - { name: Idempotency-Key, in: header, description: Counts as `client_msg_id`., schema: { type: string } }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/HookPost" }
+      responses:
+        "200":
+          description: The ack, or `ok` for a body of Slack's shape.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/AckPayload" }
+            text/plain:
+              schema: { type: string }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions:
+    post:
+      operationId: subscribe
+      tags: [hooks]
+      summary: Make an outgoing webhook
+      description: Members may subscribe to a conversation, and tenant admins to all. The secret is shown once.
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/CreateSubscription" }
+      responses:
+        "201":
+          description: The subscription, with its secret.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Subscription" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listSubscriptions
+      tags: [hooks]
+      summary: List outgoing webhooks
+      responses:
+        "200":
+          description: The caller's own; for a tenant admin, all.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SubscriptionList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}:
+    delete:
+      operationId: unsubscribe
+      tags: [hooks]
+      summary: Delete an outgoing webhook
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: No further attempt begins.
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}/test:
+    post:
+      operationId: testSubscription
+      tags: [hooks]
+      summary: Send one test event
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "200":
+          description: How the attempt ended.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/SubscriptionTest" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/subscriptions/{id}/dead-letters:
+    get:
+      operationId: listDeadLetters
+      tags: [hooks]
+      summary: List the events that were given up
+      parameters:
+        - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "200":
+          description: The last 200 ranges, oldest first.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/DeadLetterList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/bots:
+    post:
+      operationId: createBot
+      tags: [hooks]
+      summary: Make a bot
+      description: For tenant admins. The token is shown once.
+      requestBody:
+        content:
+          application/json:
+            schema: { $ref: "#/components/schemas/Named" }
+      responses:
+        "201":
+          description: The bot, with its token.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/Bot" }
+        default: { $ref: "#/components/responses/Problem" }
+    get:
+      operationId: listBots
+      tags: [hooks]
+      summary: List bots
+      description: For tenant admins.
+      responses:
+        "200":
+          description: The bots, without their tokens.
+          content:
+            application/json:
+              schema: { $ref: "#/components/schemas/BotList" }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/bots/{user}:
+    delete:
+      operationId: deleteBot
+      tags: [hooks]
+      summary: Delete a bot
+      description: For tenant admins.
+      parameters:
+        - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
+      responses:
+        "204":
+          description: Its token, sessions and subscriptions end.
+        default: { $ref: "#/components/responses/Problem" }
   # moderation
   /v1/reports:
     post:
@@ -1760,6 +1962,8 @@ components:
         ver: { type: integer, description: "Number of the change in its conversation, dense from 1. Changes of members count too." }
         epoch: { type: integer, description: The term in which it was committed. Never falls within a conversation. }
         sender: { type: string, description: The user. }
+        bot: { type: boolean, description: The sender is a bot or an incoming webhook. No user can forge it. }
+        username: { type: string, description: The name under which a hook posted it. }
         device_id: { type: string, description: From which device; empty when the sender's token named none. }
         ts_ms: { type: integer, description: "When it was ordered, milliseconds since 1970." }
         body: { type: string, description: The text; empty when there is a body_kind. }
@@ -2000,6 +2204,7 @@ components:
       properties:
         user: { type: string, minLength: 1, maxLength: 128, pattern: *printable }
         tenant: { type: [string, "null"], description: The first tenant of the world when not given. }
+        roles: { type: array, items: { type: string }, description: "Their roles in the tenant, such as `tenant_admin` and `moderator`." }
       examples:
         - user: alice
           tenant: demo
@@ -2121,6 +2326,7 @@ components:
         display_name: { type: [string, "null"], description: "What they want to be called; null: they have not said." }
         avatar_media_id: { type: [string, "null"], description: Their picture. }
         status_text: { type: [string, "null"], description: A line of their own. }
+        bot: { type: boolean, description: It is a bot or an incoming webhook. }
       examples:
         - &alice { user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch }
     MePayload:
@@ -2131,6 +2337,7 @@ components:
         display_name: { type: [string, "null"], description: "What they want to be called; null: they have not said." }
         avatar_media_id: { type: [string, "null"], description: Their picture. }
         status_text: { type: [string, "null"], description: A line of their own. }
+        bot: { type: boolean, description: It is a bot or an incoming webhook. }
         settings: { $ref: "#/components/schemas/UserSettingsPayload" }
       examples:
         - { user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: { read_receipts: true, show_last_seen: false, push_preview: sender } }
@@ -2324,6 +2531,98 @@ components:
       examples:
         - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
     # hooks
+    Named:
+      type: object
+      additionalProperties: false
+      properties:
+        name: { type: [string, "null"], minLength: 1, maxLength: 128, description: "A hook's default `username`, or a bot's display name." }
+    Hook:
+      type: object
+      required: [hook_id, user_id, name, created_by, created_ms]
+      properties:
+        hook_id: { type: string }
+        user_id: { type: string, description: The `sender` of its messages. }
+        name: { type: [string, "null"] }
+        url: { type: string, description: Only when it is made. }
+        created_by: { type: string }
+        created_ms: { type: integer }
+    HookList:
+      type: object
+      required: [hooks]
+      properties:
+        hooks: { type: array, items: { $ref: "#/components/schemas/Hook" } }
+    HookPost:
+      type: object
+      description: Without `body` it is read as Slack's or Discord's message.
+      properties:
+        body: { type: string }
+        text: { type: string }
+        client_msg_id: { type: string }
+        username: { type: string }
+    WebhookEvent:
+      type: string
+      enum: [message.new, message.edited, message.deleted, reaction, conversation.updated]
+    CreateSubscription:
+      type: object
+      additionalProperties: false
+      required: [url, events]
+      properties:
+        url: { type: string, maxLength: 2048 }
+        events: { type: array, minItems: 1, items: { $ref: "#/components/schemas/WebhookEvent" } }
+        conversation_id: { type: [string, "null"], description: Left out for the whole tenant. }
+    Subscription:
+      type: object
+      required: [subscription_id, url, events, conversation_id, state, created_by, created_ms]
+      properties:
+        subscription_id: { type: string }
+        url: { type: string }
+        events: { type: array, items: { $ref: "#/components/schemas/WebhookEvent" } }
+        conversation_id: { type: [string, "null"] }
+        state: { type: string, enum: [active, gone, left], description: "`gone`: the receiver answered 410. `left`: its maker left the conversation." }
+        secret: { type: string, description: Only when it is made. }
+        created_by: { type: string }
+        created_ms: { type: integer }
+    SubscriptionList:
+      type: object
+      required: [subscriptions]
+      properties:
+        subscriptions: { type: array, items: { $ref: "#/components/schemas/Subscription" } }
+    SubscriptionTest:
+      type: object
+      required: [delivered, status, error]
+      properties:
+        delivered: { type: boolean }
+        status: { type: [integer, "null"], description: The receiver's HTTP status. }
+        error: { type: [string, "null"], description: "`status`, `unreachable` or `address_forbidden`." }
+    DeadLetter:
+      type: object
+      required: [conversation_id, from_ver, to_ver, failed_ms, status, error]
+      properties:
+        conversation_id: { type: string }
+        from_ver: { type: integer, description: The first event that was given up. }
+        to_ver: { type: integer, description: The last one. }
+        failed_ms: { type: integer }
+        status: { type: [integer, "null"], description: As in a test. }
+        error: { type: string, description: As in a test. }
+    DeadLetterList:
+      type: object
+      required: [dead_letters]
+      properties:
+        dead_letters: { type: array, items: { $ref: "#/components/schemas/DeadLetter" } }
+    Bot:
+      type: object
+      required: [user_id, name, created_by, created_ms]
+      properties:
+        user_id: { type: string }
+        name: { type: [string, "null"] }
+        token: { type: string, description: Only when it is made. }
+        created_by: { type: string }
+        created_ms: { type: integer }
+    BotList:
+      type: object
+      required: [bots]
+      properties:
+        bots: { type: array, items: { $ref: "#/components/schemas/Bot" } }
     # moderation
     CreateReport:
       type: object

@@ -34,6 +34,10 @@ pub trait Consumer: Send {
     /// The name of its cursor and its metrics. It never changes: the cursor is durable.
     fn name(&self) -> &'static str;
 
+    /// Called once before the first frame, even if none comes. The consumer resumes here the work
+    /// that it keeps outside the log.
+    fn begin(&mut self, _context: &ConsumerContext) {}
+
     /// Takes one committed frame; frames come in slot order. While this future waits, no later
     /// frame comes. A [`Done::When`] may be outstanding meanwhile, for a bounded number of frames.
     ///

@@ -40,18 +40,24 @@ pub(crate) type Single = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
 
 /// See the module.
 pub(crate) struct Rates {
-    tenants: RwLock<HashMap<TenantId, Arc<Buckets>>>,
+    tenants: RwLock<HashMap<TenantId, Arc<TenantBuckets>>>,
     pub(crate) over_edges: OverEdges,
     /// See [`Rates::set_scarce`].
     is_scarce: AtomicBool,
 }
 
 /// The buckets of one tenant.
+struct TenantBuckets {
+    people: Buckets,
+    bots: Buckets,
+    all_sends: Option<Single>,
+}
+
+/// The buckets of users who have the same limits.
 struct Buckets {
     limits: TenantLimits,
     quotas: Quotas,
     sends: Keyed<UserId>,
-    all_sends: Option<Single>,
     conversations: Keyed<UserId>,
     members: Keyed<UserId>,
     requests: Keyed<UserId>,
@@ -71,12 +77,22 @@ fn keyed<K: Hash + Eq + Clone>(quota: Quota) -> Keyed<K> {
     RateLimiter::new(quota, HashMapStateStore::default(), MonotonicClock)
 }
 
+impl TenantBuckets {
+    fn new(limits: &TenantLimits) -> Self {
+        let (people, bots) = (Buckets::new(limits), Buckets::new(&limits.of_bots()));
+        Self { all_sends: people.quotas.all_sends.map(single), people, bots }
+    }
+
+    fn of(&self, user: Option<&UserId>) -> &Buckets {
+        if user.is_some_and(UserId::is_bot) { &self.bots } else { &self.people }
+    }
+}
+
 impl Buckets {
     fn new(limits: &TenantLimits) -> Self {
         let quotas = Quotas::of(limits);
         Self {
             sends: keyed(quotas.sends),
-            all_sends: quotas.all_sends.map(single),
             conversations: keyed(quotas.conversations),
             members: keyed(quotas.members),
             requests: keyed(quotas.requests),
@@ -137,8 +153,9 @@ impl Rates {
     pub(crate) fn take_tenants(&self, world: &World) {
         let mut known = self.tenants.write().unwrap_or_else(PoisonError::into_inner);
         let buckets = world.tenants.iter().map(|tenant| {
-            let kept = known.get(&tenant.id).filter(|kept| kept.limits == tenant.limits);
-            let buckets = kept.cloned().unwrap_or_else(|| Arc::new(Buckets::new(&tenant.limits)));
+            let kept = known.get(&tenant.id).filter(|kept| kept.people.limits == tenant.limits);
+            let buckets =
+                kept.cloned().unwrap_or_else(|| Arc::new(TenantBuckets::new(&tenant.limits)));
             (tenant.id.clone(), buckets)
         });
         *known = buckets.collect();
@@ -150,13 +167,13 @@ impl Rates {
         self.is_scarce.store(is_scarce, Ordering::Relaxed);
     }
 
-    fn of(&self, tenant: &TenantId) -> Option<Arc<Buckets>> {
+    fn of(&self, tenant: &TenantId) -> Option<Arc<TenantBuckets>> {
         self.tenants.read().unwrap_or_else(PoisonError::into_inner).get(tenant).cloned()
     }
 
     /// The limits of a tenant.
     pub(crate) fn limits(&self, tenant: &TenantId) -> TenantLimits {
-        self.of(tenant).map_or_else(TenantLimits::default, |found| found.limits.clone())
+        self.of(tenant).map_or_else(TenantLimits::default, |found| found.people.limits.clone())
     }
 
     /// The pace at which a user of a tenant gets history: their requests, each with a page of
@@ -173,7 +190,8 @@ impl Rates {
     /// `overloaded` for a message that would be taken if none were shed.
     pub(crate) fn take(&self, actor: &Actor, asked: Asked) -> Result<(), Refusal> {
         // A tenant that the world does not know is refused elsewhere.
-        let Some(buckets) = self.of(&actor.tenant) else { return Ok(()) };
+        let Some(tenant) = self.of(&actor.tenant) else { return Ok(()) };
+        let buckets = tenant.of(Some(&actor.user));
         let (user, is_scarce) = (&actor.user, self.is_scarce.load(Ordering::Relaxed));
         let (taken, kind, what, count) = match asked {
             Asked::Send => {
@@ -181,7 +199,7 @@ impl Rates {
                 let waits = self.over_edges.take(&actor.tenant, Some(user), SEND, 0);
                 let price = if is_scarce { buckets.limits.sends_per_second } else { 1 };
                 let taken = waits.and_then(|()| several(&buckets.sends, user, price.into()));
-                let taken = taken.and_then(|()| match &buckets.all_sends {
+                let taken = taken.and_then(|()| match &tenant.all_sends {
                     Some(all) => all
                         .check()
                         .map_err(|wait| wait_of(&wait))
@@ -211,7 +229,7 @@ impl Rates {
     /// What the region is to count for this edge. None: the tenant has no such limit any more.
     pub(crate) fn charge(&self, Taken { key, count }: &Taken) -> Option<Charge> {
         let (tenant, user, kind) = key.clone();
-        let quota = self.of(&tenant)?.quota(kind)?;
+        let quota = self.of(&tenant)?.of(user.as_ref()).quota(kind)?;
         let (cost, burst) = as_time(quota, *count);
         Some(Charge { tenant, user, kind, cost, burst })
     }
@@ -221,7 +239,7 @@ impl Rates {
         let tenants = self.tenants.read().unwrap_or_else(PoisonError::into_inner);
         let all: Vec<_> = tenants.values().cloned().collect();
         drop(tenants);
-        for buckets in all {
+        for buckets in all.iter().flat_map(|tenant| [&tenant.people, &tenant.bots]) {
             for bucket in [
                 &buckets.sends,
                 &buckets.conversations,
@@ -298,6 +316,13 @@ mod tests {
     }
 
     #[test]
+    fn a_bot_has_limits_of_its_own() {
+        let rates = Rates::new(&World::default_world());
+        assert!((150..500).contains(&taken(&rates, "bot:1", Asked::Send, 500)));
+        assert_eq!(taken(&rates, "bot:1", Asked::Request, 3_000), 3_000);
+    }
+
+    #[test]
     fn while_messages_are_shed_everybody_may_send_a_few_and_nobody_many() {
         let rates = Rates::new(&World::default_world());
         rates.set_scarce(true);
@@ -320,8 +345,8 @@ mod tests {
         let sent: u32 = (0..50).map(|n| taken(&rates, &format!("u{n}"), Asked::Send, 1)).sum();
         assert!((5..40).contains(&sent), "{sent}");
         let buckets = rates.of(&world.tenants[0].id).unwrap();
-        assert_eq!(buckets.sends.len(), 50);
-        while !buckets.sends.is_empty() {
+        assert_eq!(buckets.people.sends.len(), 50);
+        while !buckets.people.sends.is_empty() {
             rates.tidy();
         }
     }

@@ -242,7 +242,15 @@ impl Mesh {
     /// An identity token of a tenant.
     #[must_use]
     pub fn token_of(&self, tenant: &str, user: &str) -> String {
-        self.must(&["token", "--user", user, "--tenant", tenant]).trim().to_owned()
+        self.token_with_roles(tenant, user, &[])
+    }
+
+    /// An identity token of a user with these roles in the tenant.
+    #[must_use]
+    pub fn token_with_roles(&self, tenant: &str, user: &str, roles: &[&str]) -> String {
+        let mut args = vec!["token", "--user", user, "--tenant", tenant];
+        args.extend(roles.iter().flat_map(|role| ["--role", *role]));
+        self.must(&args).trim().to_owned()
     }
 }
 

@@ -145,6 +145,7 @@ impl Runner {
             failed_at,
             tick: tokio::time::interval(LAG_INTERVAL),
         };
+        work.consumer.begin(&self.context);
         let ended = tokio::select! {
             ended = work.follow(&mut tail) => ended,
             () = self.log.over.cancelled() => Ok(()),

@@ -288,6 +288,14 @@ fn mesh_names(
             tenant_lives_here(world, shard, actor)?;
             world.user_stream_id(&actor.tenant, &actor.user) == Some(*id)
         }
+        MeshCommand::Post(_) => {
+            tenant_lives_here(world, shard, actor)?;
+            id.kind.has_roles()
+        }
+        MeshCommand::Remove { .. } => {
+            tenant_lives_here(world, shard, actor)?;
+            id.kind.is_chat()
+        }
         MeshCommand::NoteBlocked { user, .. } => {
             tenant_lives_here(world, shard, actor)?;
             world.direct_id(&actor.tenant, &actor.user, user) == Some(*id)

@@ -2,7 +2,7 @@
 //! and over nodes that ask for themselves. While there is room, requests pass by here.
 
 use conversation::fair_queue::FairQueue;
-use wire::command::{Command, Refusal};
+use wire::command::{Command, MeshCommand, Refusal};
 use wire::{ErrorCode, NodeId, TenantId, UserId};
 
 use crate::intake::outbox::Outbox;
@@ -73,7 +73,11 @@ impl Backlog {
 
 fn party(input: &Input) -> (Party, Option<UserId>) {
     match &input.ask {
-        Ask::Command { actor, command: Command::User(_), .. }
+        Ask::Command {
+            actor,
+            command: Command::User(_) | Command::Mesh(MeshCommand::Post(_)),
+            ..
+        }
         | Ask::Signal { actor, .. }
         | Ask::Query { actor: Some(actor), .. } => {
             (Party::Tenant(actor.tenant.clone()), Some(actor.user.clone()))

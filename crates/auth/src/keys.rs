@@ -96,6 +96,20 @@ impl DevIssuer {
         ttl_s: u64,
         now_ms: u64,
     ) -> String {
+        self.issue_with_roles(tenant, user, device, &[], ttl_s, now_ms)
+    }
+
+    /// As [`DevIssuer::issue`], for a user with these roles in the tenant.
+    #[must_use]
+    pub fn issue_with_roles(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        device: Option<&DeviceId>,
+        roles: &[String],
+        ttl_s: u64,
+        now_ms: u64,
+    ) -> String {
         #[derive(Serialize)]
         struct Payload<'a> {
             iss: &'a str,
@@ -106,17 +120,19 @@ impl DevIssuer {
             exp: u64,
             #[serde(skip_serializing_if = "Option::is_none")]
             device: Option<&'a DeviceId>,
+            #[serde(skip_serializing_if = "<[String]>::is_empty")]
+            roles: &'a [String],
         }
         let iat = now_ms / 1000;
         let exp = iat.saturating_add(ttl_s);
         self.0.sign(
             "JWT",
-            &Payload { iss: DEV_ISSUER, aud: AUDIENCE, sub: user, tenant, iat, exp, device },
+            &Payload { iss: DEV_ISSUER, aud: AUDIENCE, sub: user, tenant, iat, exp, device, roles },
         )
     }
 }
 
-/// Signs stream tokens; the same key in every edge of a mesh.
+/// Signs stream tokens and bot tokens; the same key in every edge of a mesh.
 #[derive(Clone, Debug)]
 pub struct StreamKey(Signer);
 

@@ -47,6 +47,8 @@ pub use verifier::{
 pub const AUDIENCE: &str = "hearth";
 /// The issuer of the development key of a local mesh.
 pub const DEV_ISSUER: &str = "hearth-dev";
+/// The issuer of bot tokens.
+pub const BOT_ISSUER: &str = "hearth-bots";
 /// The issuer of stream tokens.
 pub const MESH_ISSUER: &str = "hearth-mesh";
 /// Longest life of a stream token, seconds.

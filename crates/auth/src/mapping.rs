@@ -78,6 +78,12 @@ impl ClaimMapping {
     }
 }
 
+/// The texts in the list `roles`. Any other form grants nothing.
+pub(crate) fn roles(claims: &Value) -> Vec<String> {
+    let listed = claims["roles"].as_array().into_iter().flatten();
+    listed.filter_map(Value::as_str).map(str::to_owned).collect()
+}
+
 fn claim<'a>(claims: &'a Value, name: &str) -> &'a Value {
     let found = if name.starts_with('/') { claims.pointer(name) } else { claims.get(name) };
     found.unwrap_or(&Value::Null)

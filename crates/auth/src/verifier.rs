@@ -1,6 +1,7 @@
 //! Decides whether a token is valid, and for whom. Edges ask before they look at anything else in a
 //! request.
 
+mod bot;
 #[cfg(fuzzing)]
 mod fuzzing;
 
@@ -20,8 +21,8 @@ use crate::discovery::Metadata;
 use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
-use crate::mapping::ClaimMapping;
-use crate::{DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
+use crate::mapping::{self, ClaimMapping};
+use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
 /// `typ` and `aud` of stream tokens.
 const STREAM_TYPE: &str = "hearth-stream+jwt";
@@ -71,6 +72,8 @@ pub struct Claims {
     pub user: UserId,
     /// The device, if the token names one.
     pub device: Option<DeviceId>,
+    /// The user's roles in the tenant, such as `tenant_admin`. Bots and stream tokens have none.
+    pub roles: Vec<String>,
     /// When the token ends, milliseconds since 1970.
     pub exp_ms: u64,
     /// When a session opened with it must end, milliseconds since 1970: the expiry of the identity
@@ -168,7 +171,8 @@ impl Verifier {
         for provider in options.issuers {
             let same = issuers.entry(provider.issuer.clone()).or_default();
             let is_twice = same.iter().any(|it| it.mapping.require == provider.mapping.require);
-            if is_twice || [DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str()) {
+            let is_ours = [BOT_ISSUER, DEV_ISSUER, MESH_ISSUER].contains(&provider.issuer.as_str());
+            if is_twice || is_ours {
                 return Err(KeyError::Issuer(provider.issuer));
             }
             if provider.jwks.is_none() {
@@ -223,7 +227,8 @@ impl Verifier {
             let keys = self.keys_of(it).into_iter().flat_map(Jwks::fingerprints);
             keys.map(|key| SignedBy::new(&it.issuer, Some(&it.tenant), key))
         });
-        dev.map(|key| SignedBy::new(DEV_ISSUER, None, key)).chain(providers).collect()
+        let bots = self.stream_keys.fingerprints().map(|key| SignedBy::new(BOT_ISSUER, None, key));
+        dev.map(|key| SignedBy::new(DEV_ISSUER, None, key)).chain(providers).chain(bots).collect()
     }
 
     /// Signs what edges tell each other through clients.
@@ -280,7 +285,7 @@ impl Verifier {
         if !says_access && !signer.mapping.is_access_token(&claims) {
             return Err(AuthError::NoAccessToken);
         }
-        let issued_to = (iss != DEV_ISSUER).then_some(&signer.tenant);
+        let issued_to = (iss != DEV_ISSUER && iss != BOT_ISSUER).then_some(&signer.tenant);
         let signed_by = SignedBy::new(iss, issued_to, &key.fingerprint);
         self.claims(kind, (signer, signed_by), &claims, now_ms)
     }
@@ -292,6 +297,7 @@ impl Verifier {
             (TokenKind::Identity, DEV_ISSUER) => {
                 (self.dev.as_ref().ok_or(AuthError::Issuer)?, &*DEV_MAPPING)
             }
+            (TokenKind::Identity, BOT_ISSUER) => (&self.stream_keys, &*DEV_MAPPING),
             (TokenKind::Identity, _) => return self.provider(iss, claims),
         };
         let tenant = TenantId::deserialize(&claims["tenant"]).map_err(|_| AuthError::Malformed)?;
@@ -380,6 +386,11 @@ impl Verifier {
         now_ms: u64,
     ) -> Result<Claims, AuthError> {
         let user = mapping.user(claims)?;
+        let is_of_bot = claims["iss"] == BOT_ISSUER;
+        if user.is_hook() || (kind == TokenKind::Identity && user.is_bot() != is_of_bot) {
+            return Err(AuthError::Claim("sub"));
+        }
+        let roles = if user.is_bot() { Vec::new() } else { mapping::roles(claims) };
         let payload = Payload::deserialize(claims).map_err(|_| MALFORMED_CLAIM)?;
         let device = payload
             .device
@@ -413,7 +424,7 @@ impl Verifier {
         if !self.trusts(signed_by) {
             return Err(AuthError::Key);
         }
-        Ok(Claims { tenant, user, device, exp_ms, session_exp_ms, signed_by, number, kind })
+        Ok(Claims { tenant, user, device, roles, exp_ms, session_exp_ms, signed_by, number, kind })
     }
 }
 

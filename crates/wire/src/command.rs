@@ -49,8 +49,11 @@ impl Command {
     #[must_use]
     pub fn client_msg_id(&self) -> Option<&ClientMsgId> {
         match self {
-            Self::User(UserCommand::Send(draft)) => Some(&draft.client_msg_id),
-            Self::User(UserCommand::Amend { client_msg_id, .. }) => Some(client_msg_id),
+            Self::User(UserCommand::Send(draft)) | Self::Mesh(MeshCommand::Post(draft)) => {
+                Some(&draft.client_msg_id)
+            }
+            Self::User(UserCommand::Amend { client_msg_id, .. })
+            | Self::Mesh(MeshCommand::Remove { client_msg_id, .. }) => Some(client_msg_id),
             Self::User(
                 UserCommand::CreateGroup { .. }
                 | UserCommand::OpenDirect { .. }

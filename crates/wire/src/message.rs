@@ -19,7 +19,7 @@ pub struct Message {
     pub seq: u64,
     /// The user who sent it.
     pub sender: UserId,
-    /// The device it was sent from, if the token named one.
+    /// The device it was sent from, if the token named one. For a hook: [`Message::username`].
     pub device: Option<DeviceId>,
     /// As its sender wrote it.
     pub draft: Draft,
@@ -37,6 +37,12 @@ pub struct Message {
 }
 
 impl Message {
+    /// The name under which a hook posted it. A hook has no device, so that field holds the name.
+    #[must_use]
+    pub fn username(&self) -> Option<&str> {
+        self.device.as_ref().filter(|_| self.sender.is_hook()).map(DeviceId::as_str)
+    }
+
     /// It has lost its content.
     #[must_use]
     pub fn is_deleted(&self) -> bool {

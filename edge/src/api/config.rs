@@ -76,7 +76,7 @@ pub(super) async fn dev_token(
         return Err(Refused::new(ErrorCode::Forbidden, "only for pages of this machine"));
     }
     Parameters::<Nothing>::of(request.uri())?;
-    let DevTokenRequest { user, tenant } = Json::from_request(request, &shared).await?.0;
+    let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
     let tenant = match tenant {
         Some(name) => TenantId::new(name).ok(),
@@ -85,7 +85,7 @@ pub(super) async fn dev_token(
     let tenant = tenant.filter(|tenant| shared.world.tenancy(tenant).is_some());
     let tenant = tenant.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such tenant"))?;
     let now = unix_ms();
-    let token = issuer.issue(&tenant, &user, None, DEV_TOKEN_S, now);
+    let token = issuer.issue_with_roles(&tenant, &user, None, &roles, DEV_TOKEN_S, now);
     Ok(Out(DevTokenResponse { token, expires_at_ms: now + DEV_TOKEN_S * 1_000 }))
 }
 

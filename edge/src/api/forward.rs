@@ -81,7 +81,8 @@ impl Forward {
         let (tenant, region, caller) = if self.has_token {
             let claims =
                 gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
-            let caller = Caller { actor: gate::actor(&claims), roles: Vec::new() };
+            let roles = claims.roles.iter().map(Into::into).collect();
+            let caller = Caller { actor: gate::actor(&claims), roles };
             (claims.tenant, None, Some(caller))
         } else {
             let located = path.first().and_then(|locator| locate(locator));

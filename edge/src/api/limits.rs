@@ -12,6 +12,7 @@ use super::extract::User;
 use crate::shared::Shared;
 
 pub(crate) async fn limits(State(shared): State<Arc<Shared>>, user: User) -> Out<LimitsResponse> {
+    let of_tenant = shared.rates.limits(&user.actor.tenant);
     let TenantLimits {
         sends_per_second,
         sends_burst,
@@ -23,7 +24,10 @@ pub(crate) async fn limits(State(shared): State<Arc<Shared>>, user: User) -> Out
         frames_per_second,
         sessions_per_device_type,
         conversations_per_user,
-    } = shared.rates.limits(&user.actor.tenant);
+        bot_sends_per_second: _,
+        bot_sends_burst: _,
+        bot_requests_per_minute: _,
+    } = if user.actor.user.is_bot() { of_tenant.of_bots() } else { of_tenant };
     Out(LimitsResponse {
         sends_per_second: sends_per_second.into(),
         sends_burst: sends_burst.into(),

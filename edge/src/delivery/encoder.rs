@@ -8,13 +8,11 @@ use conversation::channel;
 use conversation::delivery::{Delivered, Pushed, Seqs};
 use serde::Serialize;
 use topology::World;
-use wire::change::{
-    Audience, Blocked, Change, Configured, Event, MembersChanged, ProfileChanged, Role,
-};
+use wire::change::{Audience, Blocked, Change, Configured, Event, ProfileChanged, Role};
 use wire::client::Envelope;
 use wire::client::event::{
-    AddedPayload, BehindPayload, DeletedPayload, EditedPayload, GroupPayload, JoinedPayload,
-    LeftPayload, MemberPayload, MessagePayload, ReactionPayload, SettingsPayload, UpdatedPayload,
+    BehindPayload, DeletedPayload, EditedPayload, GroupPayload, JoinedPayload, LeftPayload,
+    MemberPayload, MessagePayload, ReactionPayload, SettingsPayload, UpdatedPayload,
 };
 use wire::client::person::{BlockedPayload, ConversationSettingsPayload, MePayload};
 use wire::command::{Delivery, View};
@@ -265,26 +263,15 @@ impl EncodedEvent {
             Event::Reacted(reacted) => {
                 self.event("reaction", ReactionPayload::new(change, reacted))
             }
-            Event::SettingsChanged(changed) => {
-                let by = Some(changed.by.to_string());
-                let payload = UpdatedPayload { by, ..updated_by(change) };
-                self.event("conversation.updated", payload.with_settings(&changed.settings))
-            }
-            Event::Pinned(pinned) => {
-                let (by, pins) = (Some(pinned.by.to_string()), Some(pinned.pins.clone()));
-                self.event(
-                    "conversation.updated",
-                    UpdatedPayload { by, pins, ..updated_by(change) },
-                )
-            }
-            Event::InvitesChanged(_) | Event::MovedOut(_) => {
-                self.event("conversation.updated", updated_by(change))
-            }
+            Event::SettingsChanged(_)
+            | Event::Pinned(_)
+            | Event::InvitesChanged(_)
+            | Event::MovedOut(_) => self.event("conversation.updated", UpdatedPayload::new(change)),
             Event::ProfileChanged(ProfileChanged { by, profile, settings, .. }) => {
                 self.personal("user.updated", None, MePayload::new(by, profile, settings))
             }
             Event::Blocked(_) if change.conversation.kind != ConversationKind::User => {
-                self.event("conversation.updated", updated_by(change))
+                self.event("conversation.updated", UpdatedPayload::new(change))
             }
             Event::Blocked(Blocked { user, active, .. }) => {
                 let payload = BlockedPayload { user_id: user.to_string(), blocked: *active };
@@ -374,45 +361,15 @@ fn left(change: &Change) -> LeftPayload {
     LeftPayload { ver: change.ver, epoch: change.epoch.0, by }
 }
 
-/// The place of the change, and nothing that changed.
-fn updated_by(change: &Change) -> UpdatedPayload {
-    UpdatedPayload { ver: change.ver, epoch: change.epoch.0, ..UpdatedPayload::default() }
-}
-
 /// What changed and nothing else: it goes to every member, so it must not grow with their number.
 fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
-    let base = updated_by(change);
-    match &change.event {
-        Event::MembersChanged(changed) if change.conversation.kind == ConversationKind::Channel => {
-            UpdatedPayload { member_count: new_count(changed), ..base }
-        }
-        Event::MembersChanged(changed) => UpdatedPayload {
-            by: Some(changed.by.to_string()),
-            added: changed
-                .added
-                .iter()
-                .map(|(user, role)| AddedPayload { user_id: user.to_string(), role: *role })
-                .collect(),
-            removed: changed.removed.iter().map(ToString::to_string).collect(),
-            roles: changed.roles.iter().map(|(user, role)| (user.to_string(), *role)).collect(),
-            member_count: new_count(changed),
-            ..base
-        },
-        Event::MovedIn(_) => {
-            let shard = names.homes.shard_of(&change.conversation);
-            UpdatedPayload {
-                home_region: Some(names.world.region_name(shard.home)),
-                acting_region: Some(names.world.region_name(view.acting_region)),
-                ..base
-            }
-        }
-        _ => base,
+    let mut payload = UpdatedPayload::new(change);
+    if let Event::MovedIn(_) = change.event {
+        let shard = names.homes.shard_of(&change.conversation);
+        payload.home_region = Some(names.world.region_name(shard.home));
+        payload.acting_region = Some(names.world.region_name(view.acting_region));
     }
-}
-
-/// The number of members, if some came or went.
-fn new_count(changed: &MembersChanged) -> Option<u32> {
-    (!changed.added.is_empty() || !changed.removed.is_empty()).then_some(changed.member_count)
+    payload
 }
 
 /// Members after a change. A view may be of a later moment.

@@ -211,6 +211,9 @@ pub const FIELDS: &[Field] = &[
         "10000",
         "Conversations that a user may be in when they open another.",
     ),
+    or("tenant", "bot_sends_per_second", "50", "Messages of a bot in a second."),
+    or("tenant", "bot_sends_burst", "150", "Messages of a bot at once."),
+    or("tenant", "bot_requests_per_minute", "3000", "HTTP requests of a bot in a minute."),
     may(
         "tenant",
         "edit_window_s",

@@ -92,6 +92,9 @@ pub(super) struct TenantLimits {
     pub(super) frames_per_second: Option<At<u16>>,
     pub(super) sessions_per_device_type: Option<At<u16>>,
     pub(super) conversations_per_user: Option<At<u16>>,
+    pub(super) bot_sends_per_second: Option<At<u16>>,
+    pub(super) bot_sends_burst: Option<At<u16>>,
+    pub(super) bot_requests_per_minute: Option<At<u16>>,
 }
 
 pub(super) struct Link {
@@ -182,6 +185,9 @@ fn tenant(s: &mut Section<'_, '_>) -> Tenant {
             frames_per_second: s.whole("frames_per_second"),
             sessions_per_device_type: s.whole("sessions_per_device_type"),
             conversations_per_user: s.whole("conversations_per_user"),
+            bot_sends_per_second: s.whole("bot_sends_per_second"),
+            bot_sends_burst: s.whole("bot_sends_burst"),
+            bot_requests_per_minute: s.whole("bot_requests_per_minute"),
         },
         edit_window_s: s.long("edit_window_s"),
     }

@@ -23,6 +23,25 @@ pub struct TenantLimits {
     pub sessions_per_device_type: u16,
     /// Conversations that a user may be in when they open another.
     pub conversations_per_user: u16,
+    /// Messages of a bot in a second.
+    pub bot_sends_per_second: u16,
+    /// Messages of a bot at once.
+    pub bot_sends_burst: u16,
+    /// HTTP requests of a bot in a minute.
+    pub bot_requests_per_minute: u16,
+}
+
+impl TenantLimits {
+    /// The limits that hold for a bot.
+    #[must_use]
+    pub fn of_bots(&self) -> Self {
+        Self {
+            sends_per_second: self.bot_sends_per_second,
+            sends_burst: self.bot_sends_burst,
+            requests_per_minute: self.bot_requests_per_minute,
+            ..self.clone()
+        }
+    }
 }
 
 impl Default for TenantLimits {
@@ -38,6 +57,9 @@ impl Default for TenantLimits {
             frames_per_second: 50,
             sessions_per_device_type: 10,
             conversations_per_user: 10_000,
+            bot_sends_per_second: 50,
+            bot_sends_burst: 150,
+            bot_requests_per_minute: 3_000,
         }
     }
 }

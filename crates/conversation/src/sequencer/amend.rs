@@ -1,6 +1,6 @@
 //! Edits, deletions and reactions.
 //!
-//! | | author | admin, owner | other members |
+//! | | author | admin, owner, moderator | other members |
 //! |---|---|---|---|
 //! | edit | yes | | |
 //! | delete | yes | yes | |
@@ -11,7 +11,7 @@
 
 use smol_str::SmolStr;
 use wire::change::{Event, Reacted, Revised, Role};
-use wire::command::{Ack, Actor, Amendment, Command, Refusal, UserCommand};
+use wire::command::{Ack, Actor, Amendment, Command, MeshCommand, Refusal, UserCommand};
 use wire::limits::{EMOJI_BYTES, REACTION_KINDS};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
@@ -56,7 +56,16 @@ impl Conversation {
     /// [`Conversation::load_message`].
     #[must_use]
     pub fn needs_message(&self, actor: &Actor, command: &Command) -> Option<Needed> {
-        let Command::User(command) = command else { return None };
+        let command = match command {
+            Command::User(command) => command,
+            Command::Mesh(MeshCommand::Post(draft)) => {
+                return self.lacks_message(draft.thread?, None);
+            }
+            Command::Mesh(MeshCommand::Remove { seq, .. }) => {
+                return self.lacks_message(*seq, None);
+            }
+            Command::Mesh(_) | Command::Unknown(_) => return None,
+        };
         let (seq, user) = match command {
             UserCommand::Send(draft) => (draft.thread?, None),
             UserCommand::Amend { seq, amendment, .. } => match amendment {
@@ -109,7 +118,7 @@ impl Conversation {
     pub(super) fn decide_amend(
         &self,
         moment: DecisionContext<'_>,
-        actor: &Actor,
+        (actor, role): (&Actor, Option<Role>),
         (client_msg_id, seq): (ClientMsgId, u64),
         amendment: Amendment,
         seen: Option<&Seen>,
@@ -123,7 +132,7 @@ impl Conversation {
         if let Some(ack) = self.already(moment, actor, &client_msg_id, fingerprint, seen)? {
             return Ok(Decision::Already(Outcome::Ack(ack)));
         }
-        let role = self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role;
+        let role = role.ok_or_else(roles::not_a_member)?;
         if !takes_back(&amendment) {
             self.check_not_blocked(&actor.user)?;
         }

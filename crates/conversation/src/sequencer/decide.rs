@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use smol_str::SmolStr;
 use wire::change::{Active, Activity, Change, Created, Event, Joined, Left, Message, Role};
 use wire::codec::Later;
-use wire::command::{Actor, Command, Draft, MeshCommand, Refusal, UserCommand};
+use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
 use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
 
@@ -47,7 +47,7 @@ impl Conversation {
         }
         let decided = match command {
             Command::User(command) => self.decide_for_user(moment, actor, command, seen),
-            Command::Mesh(command) => self.decide_for_mesh(moment, actor, command),
+            Command::Mesh(command) => self.decide_for_mesh(moment, actor, command, seen),
             Command::Unknown(_) => Err(Refusal::new(
                 ErrorCode::UnknownType,
                 "this node does not know commands of this kind",
@@ -64,7 +64,9 @@ impl Conversation {
         seen: Option<&Seen>,
     ) -> Result<Decision, Refusal> {
         match command {
-            UserCommand::Send(draft) => self.decide_send(moment, actor, draft, seen),
+            UserCommand::Send(draft) => {
+                self.decide_send(moment, (actor, self.member_role(actor)), draft, seen)
+            }
             UserCommand::CreateGroup { name, members } => {
                 self.decide_group(moment, actor, name, members)
             }
@@ -75,7 +77,8 @@ impl Conversation {
                 MembershipRequest { add: &add, remove: &remove, roles: &roles },
             ),
             UserCommand::Amend { client_msg_id, seq, amendment } => {
-                self.decide_amend(moment, actor, (client_msg_id, seq), amendment, seen)
+                let by = (actor, self.member_role(actor));
+                self.decide_amend(moment, by, (client_msg_id, seq), amendment, seen)
             }
             UserCommand::Register => self.decide_register(moment, actor),
             UserCommand::ChangeSettings(settings) => self.decide_settings(moment, actor, settings),
@@ -101,6 +104,7 @@ impl Conversation {
         moment: DecisionContext<'_>,
         actor: &Actor,
         command: MeshCommand,
+        seen: Option<&Seen>,
     ) -> Result<Decision, Refusal> {
         match command {
             MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver } => {
@@ -121,6 +125,15 @@ impl Conversation {
                 self.decide_listed(moment, actor, (letter, display_name), since)
             }
             MeshCommand::Write(write) => self.decide_write(moment, actor, write),
+            // An admin made the hook, so it posts where admins do.
+            MeshCommand::Post(draft) => {
+                let role = actor.user.is_hook().then_some(Role::Admin);
+                self.decide_send(moment, (actor, role), draft, seen)
+            }
+            MeshCommand::Remove { client_msg_id, seq } => {
+                let by = (actor, Some(Role::Admin));
+                self.decide_amend(moment, by, (client_msg_id, seq), Amendment::Delete, seen)
+            }
             MeshCommand::Move { to } => self.decide_move(moment, to),
             MeshCommand::AcceptTransfer { n, .. } => Ok(self.decide_take_in(n)),
         }
@@ -152,10 +165,15 @@ impl Conversation {
         Decision::Commit(vec![self.number(moment, 0, event)])
     }
 
+    fn member_role(&self, actor: &Actor) -> Option<Role> {
+        self.members.get(&actor.user).map(|member| member.role)
+    }
+
+    /// The actor acts in this role. None: they are no member.
     fn decide_send(
         &self,
         moment: DecisionContext<'_>,
-        actor: &Actor,
+        (actor, role): (&Actor, Option<Role>),
         draft: Draft,
         seen: Option<&Seen>,
     ) -> Result<Decision, Refusal> {
@@ -175,7 +193,7 @@ impl Conversation {
         if let Some(ack) = already {
             return Ok(Decision::Already(Outcome::Ack(ack)));
         }
-        let role = self.members.get(&actor.user).ok_or_else(roles::not_a_member)?.role;
+        let role = role.ok_or_else(roles::not_a_member)?;
         self.may_post(role)?;
         self.check_not_blocked(&actor.user)?;
         for (field, seq) in [("reply_to", draft.reply_to), ("thread", draft.thread)] {

@@ -193,5 +193,7 @@ fn without_text(message: Message) -> Message {
         meta: None,
         ..message.draft
     };
-    Message { draft, ..message }
+    // A hook's `username` is content too.
+    let device = message.device.filter(|_| !message.sender.is_hook());
+    Message { draft, device, ..message }
 }

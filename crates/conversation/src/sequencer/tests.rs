@@ -1,6 +1,7 @@
 mod amend;
 mod channel;
 mod invites;
+mod outsiders;
 mod person;
 mod pins;
 mod receipts;

@@ -23,6 +23,9 @@ pub(crate) struct Options {
     /// Name a device in the token
     #[arg(long, value_name = "DEVICE")]
     device: Option<wire::DeviceId>,
+    /// Give the user a role in the tenant: tenant_admin or moderator; may be repeated
+    #[arg(long = "role", value_name = "ROLE")]
+    roles: Vec<String>,
     /// Print a JSON object instead of the bare token
     #[arg(long)]
     json: bool,
@@ -35,6 +38,7 @@ pub(crate) struct Options {
 /// # Errors
 /// When there is no mesh, no key, or no such tenant.
 pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    anyhow::ensure!(!options.user.is_bot(), "ids that begin with bot: or hook: are reserved");
     let dir = options.data.path()?;
     let known = access::tenants(&dir)?;
     let tenant = match &options.tenant {
@@ -44,10 +48,11 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
     };
     let tenant = TenantId::new(tenant)?;
     let now_ms = node::clock::unix_ms();
-    let token = access::issuer(&dir)?.issue(
+    let token = access::issuer(&dir)?.issue_with_roles(
         &tenant,
         &options.user,
         options.device.as_ref(),
+        &options.roles,
         options.ttl,
         now_ms,
     );

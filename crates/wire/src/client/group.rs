@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{JoinPolicy, PostPolicy, Role, Setting};
+use crate::change::{Change, Event, JoinPolicy, MembersChanged, PostPolicy, Role, Setting};
 use crate::ids::{ConversationId, ConversationKind, Durability};
 
 /// `GET /v1/groups/{id}`
@@ -187,6 +187,41 @@ pub struct UpdatedPayload {
 }
 
 impl UpdatedPayload {
+    /// What a change of members, settings or pins says. Of any other change: only its place.
+    #[must_use]
+    pub fn new(change: &Change) -> Self {
+        let place = Self { ver: change.ver, epoch: change.epoch.0, ..Self::default() };
+        if let Event::MembersChanged(changed) = &change.event {
+            place.with_members(change.conversation.kind, changed)
+        } else if let Event::SettingsChanged(changed) = &change.event {
+            Self { by: Some(changed.by.to_string()), ..place }.with_settings(&changed.settings)
+        } else if let Event::Pinned(pinned) = &change.event {
+            Self { by: Some(pinned.by.to_string()), pins: Some(pinned.pins.clone()), ..place }
+        } else {
+            place
+        }
+    }
+
+    /// A channel tells how many members it has, and names none.
+    fn with_members(self, kind: ConversationKind, changed: &MembersChanged) -> Self {
+        let MembersChanged { by, added, removed, roles, member_count, .. } = changed;
+        let member_count = (!added.is_empty() || !removed.is_empty()).then_some(*member_count);
+        if kind == ConversationKind::Channel {
+            return Self { member_count, ..self };
+        }
+        let added = added
+            .iter()
+            .map(|(user, role)| AddedPayload { user_id: user.to_string(), role: *role });
+        Self {
+            by: Some(by.to_string()),
+            added: added.collect(),
+            removed: removed.iter().map(ToString::to_string).collect(),
+            roles: roles.iter().map(|(user, role)| (user.to_string(), *role)).collect(),
+            member_count,
+            ..self
+        }
+    }
+
     /// With these settings, which changed.
     #[must_use]
     pub fn with_settings(mut self, settings: &[Setting]) -> Self {

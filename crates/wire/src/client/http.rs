@@ -370,6 +370,9 @@ pub struct DevTokenRequest {
     /// Their tenant; the first one of the world when not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tenant: Option<String>,
+    /// Their roles in the tenant, such as `tenant_admin` and `moderator`.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub roles: Vec<String>,
 }
 
 /// What it answers.

@@ -53,6 +53,12 @@ pub struct MessagePayload {
     pub epoch: u64,
     /// Who.
     pub sender: String,
+    /// The sender is a bot or an incoming webhook. No user can forge it.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bot: bool,
+    /// The name under which a hook posted it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub username: Option<String>,
     /// From where; empty when the sender's token named no device.
     pub device_id: String,
     /// Milliseconds since 1970.
@@ -109,6 +115,7 @@ impl MessagePayload {
         let Change { conversation, ver, epoch, ts_ms, .. } = change;
         let Message { seq, sender, device, draft, recovered, revision, reply_no: _, later: _ } =
             message;
+        let device = device.as_ref().filter(|_| !sender.is_hook());
         let deletion = revision.as_ref().filter(|revision| revision.deleted);
         let edit = revision.as_ref().filter(|revision| !revision.deleted);
         Self {
@@ -117,7 +124,9 @@ impl MessagePayload {
             ver: *ver,
             epoch: epoch.0,
             sender: sender.to_string(),
-            device_id: device.as_ref().map(ToString::to_string).unwrap_or_default(),
+            bot: sender.is_bot(),
+            username: message.username().map(str::to_owned),
+            device_id: device.map(ToString::to_string).unwrap_or_default(),
             ts_ms: *ts_ms,
             content: MessageContent::of(draft),
             body_kind: draft.body.unreadable().map(str::to_owned),

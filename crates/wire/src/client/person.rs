@@ -22,6 +22,9 @@ pub struct UserPayload {
     pub avatar_media_id: Option<String>,
     /// A line of their own.
     pub status_text: Option<String>,
+    /// It is a bot or an incoming webhook.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bot: bool,
 }
 
 /// `GET /v1/users/me`, and `user.updated`: as above, with what only the user sees.
@@ -35,6 +38,9 @@ pub struct MePayload {
     pub avatar_media_id: Option<String>,
     /// A line of their own.
     pub status_text: Option<String>,
+    /// It is a bot or an incoming webhook.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub bot: bool,
     /// What they allow.
     pub settings: UserSettingsPayload,
 }
@@ -164,6 +170,7 @@ impl UserPayload {
             display_name: said(&profile.display_name),
             avatar_media_id: said(&profile.avatar_media_id),
             status_text: said(&profile.status_text),
+            bot: user.is_bot(),
         }
     }
 }
@@ -172,11 +179,11 @@ impl MePayload {
     /// Of this user.
     #[must_use]
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
-        let UserPayload { user_id, display_name, avatar_media_id, status_text } =
+        let UserPayload { user_id, display_name, avatar_media_id, status_text, bot } =
             UserPayload::new(user, profile);
         let UserSettings { read_receipts, show_last_seen, push_preview } = *settings;
         let settings = UserSettingsPayload { read_receipts, show_last_seen, push_preview };
-        Self { user_id, display_name, avatar_media_id, status_text, settings }
+        Self { user_id, display_name, avatar_media_id, status_text, bot, settings }
     }
 
     /// As the user's own stream answers; none when it holds something back.

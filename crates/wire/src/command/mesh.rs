@@ -6,7 +6,8 @@ use smol_str::SmolStr;
 
 use crate::change::{Activity, Since};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
-use crate::ids::{ConversationId, ShardId, UserId};
+use crate::ids::{ClientMsgId, ConversationId, ShardId, UserId};
+use crate::message::Draft;
 
 /// What cores change for each other.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -57,6 +58,15 @@ pub enum MeshCommand {
     },
     /// To a registry, or to the actor's own stream: writes or deletes an entry.
     Write(TableWrite),
+    /// A message of an incoming webhook, which is no member. It is deduplicated like a send.
+    Post(Draft),
+    /// Deletes any message of the actor's tenant. The actor, a moderator, need not be a member.
+    Remove {
+        /// A retry is recognised by it.
+        client_msg_id: ClientMsgId,
+        /// Which message.
+        seq: u64,
+    },
     /// Moves the conversation to this shard, of the same zone and durability class.
     Move {
         /// Which shard.
@@ -104,6 +114,8 @@ impl MeshCommand {
                 pack(126, &(letter, display_name, since), out)
             }
             Self::Write(write) => pack_record(200, write, out),
+            Self::Post(draft) => pack_record(240, draft, out),
+            Self::Remove { client_msg_id, seq } => pack(241, &(client_msg_id, seq), out),
             Self::Move { to } => pack(66, to, out),
             Self::AcceptTransfer { n, ver, from } => pack(67, &(n, ver, from), out),
         }
@@ -134,6 +146,11 @@ impl MeshCommand {
                 Self::NoteListed { letter, display_name, since }
             }
             200 => Self::Write(fields.record()?),
+            240 => Self::Post(fields.record()?),
+            241 => {
+                let (client_msg_id, seq) = fields.fields()?;
+                Self::Remove { client_msg_id, seq }
+            }
             _ => return Ok(None),
         }))
     }

@@ -326,6 +326,8 @@ pub(super) fn commands() -> Vec<(&'static str, Command)> {
         ("edit", amend(Amendment::Edit(draft()))),
         ("delete", amend(Amendment::Delete)),
         ("react", amend(react)),
+        ("post", MeshCommand::Post(draft()).into()),
+        ("remove", MeshCommand::Remove { client_msg_id: "e-1".parse().unwrap(), seq: 8 }.into()),
         ("note-joined", MeshCommand::NoteJoined { conversation, name, joined_seq, at_ver }.into()),
         ("note-left", MeshCommand::NoteLeft { conversation, at_ver }.into()),
         ("move", MeshCommand::Move { to: shard() }.into()),

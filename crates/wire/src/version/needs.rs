@@ -41,6 +41,7 @@ impl MeshCommand {
             Self::NoteActive { .. } => None,
             Self::NoteBlocked { .. } | Self::NoteListed { .. } => Some(Feature::People),
             Self::Write(_) => Some(Feature::Services),
+            Self::Post(_) | Self::Remove { .. } => Some(Feature::Services),
             Self::Move { .. } | Self::AcceptTransfer { .. } => Some(Feature::Moves),
         }
     }

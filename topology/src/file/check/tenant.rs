@@ -120,5 +120,16 @@ fn limits(given: read::TenantLimits, found: &mut Found) -> TenantLimits {
             given.conversations_per_user,
             default.conversations_per_user,
         ),
+        bot_sends_per_second: at(
+            "bot_sends_per_second",
+            given.bot_sends_per_second,
+            default.bot_sends_per_second,
+        ),
+        bot_sends_burst: at("bot_sends_burst", given.bot_sends_burst, default.bot_sends_burst),
+        bot_requests_per_minute: at(
+            "bot_requests_per_minute",
+            given.bot_requests_per_minute,
+            default.bot_requests_per_minute,
+        ),
     }
 }

@@ -1,0 +1,68 @@
+//! Hooks post and moderators delete, though they are no members.
+
+use wire::DeviceId;
+use wire::client::event::MessagePayload;
+
+use super::amend::ask;
+use super::*;
+
+fn post(name: &str, body: &str) -> Command {
+    MeshCommand::Post(draft(name, body)).into()
+}
+
+fn remove(name: &str, seq: u64) -> Command {
+    MeshCommand::Remove { client_msg_id: ClientMsgId::new(name).unwrap(), seq }.into()
+}
+
+#[test]
+fn a_post_of_a_hook_is_deduplicated_like_a_send() {
+    let mut group = group();
+    let first = ack(&run(&mut group, "hook:1", post("p", "built")));
+    let again = ack(&run(&mut group, "hook:1", post("p", "built")));
+    assert_eq!((first.seq, first.duplicate, again.seq, again.duplicate), (1, false, 1, true));
+    assert_eq!(code(run(&mut group, "hook:1", post("p", "broke"))), ErrorCode::ClientMsgIdReused);
+    assert_eq!(code(run(&mut group, "eve", post("p", "built"))), ErrorCode::NotAMember);
+    let successor = Conversation::load(group.id(), rows_of(&group));
+    assert!(successor.needs_dedupe_lookup(&actor("hook:1"), &post("p", "built")));
+}
+
+#[test]
+fn only_a_hook_has_a_username_and_deletion_takes_it_away() {
+    let shown = |name: &str, command: Command, keep: fn(Message) -> Message| {
+        let by = Actor { device: Some(DeviceId::new("CI").unwrap()), ..actor(name) };
+        let Decision::Commit(changes) = group().decide(moment(NOW, 1), &by, command, None) else {
+            panic!("refused");
+        };
+        let message = keep(changes[0].event.message().unwrap().clone());
+        let shown = MessagePayload::new(&changes[0], &message);
+        (shown.bot, shown.username)
+    };
+    assert_eq!(shown("hook:1", post("p", "x"), |it| it), (true, Some("CI".into())));
+    assert_eq!(shown("hook:1", post("p", "x"), without_content), (true, None));
+    assert_eq!(shown("ann", send("p", "x"), |it| it), (false, None));
+}
+
+#[test]
+fn a_moderator_removes_a_message_once() {
+    let (mut group, mut log) = (group(), Vec::new());
+    ask(&mut group, &mut log, "ann", send("a", "rude"));
+    assert!(!ack(&ask(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
+    let Event::Revised(revised) = &log[1].event else { panic!("no deletion") };
+    let revision = revised.message.revision.as_ref().unwrap();
+    assert_eq!((revision.deleted, revision.by.as_str()), (true, "mod"));
+    assert!(ack(&ask(&mut group, &mut log, "mod", remove("r", 1))).duplicate);
+    for seq in [0, 1, 2] {
+        assert_eq!(code(ask(&mut group, &mut log, "mod", remove("s", seq))), ErrorCode::NotFound);
+    }
+}
+
+#[test]
+fn another_tenant_neither_posts_nor_removes() {
+    let mut group = group();
+    run(&mut group, "ann", send("a", "hello"));
+    let stranger = Actor { tenant: TenantId::new("other").unwrap(), ..actor("hook:1") };
+    for command in [post("p", "x"), remove("r", 1)] {
+        let decision = group.decide(moment(NOW, 1), &stranger, command, None);
+        assert_eq!(code(decision), ErrorCode::NotFound);
+    }
+}
