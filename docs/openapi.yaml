@@ -678,20 +678,31 @@ paths:
     get:
       operationId: listDevices
       tags: [devices]
-      summary: The user's devices in the region of this edge
+      summary: The user's devices in the region of this edge, and all that are registered for push
       responses:
         "200":
           description: Those that have names, the one seen last first.
           content:
             application/json:
-              schema: { $ref: "#/components/schemas/DevicesResponse" }
+              schema:
+                allOf:
+                  - $ref: "#/components/schemas/DevicesResponse"
+                  - type: object
+                    properties:
+                      devices:
+                        type: array
+                        items:
+                          type: object
+                          required: [push]
+                          properties:
+                            push: { type: [string, "null"], description: "The provider of its push registration: `fcm`, `apns` or `webpush`." }
         default: { $ref: "#/components/responses/Problem" }
   /v1/devices/{device_id}:
     delete:
       operationId: removeDevice
       tags: [devices]
       summary: End the sessions of a device
-      description: At all edges of the region, with 4003. Its tokens stay good. To ask again does no harm.
+      description: At all edges of the region, with 4003. Its push registration goes too. Its tokens stay good. To ask again does no harm.
       parameters:
         - name: device_id
           in: path
@@ -701,6 +712,89 @@ paths:
         "204": { description: It has none any more. }
         default: { $ref: "#/components/responses/Problem" }
   # push
+  /v1/devices/{device_id}/push:
+    put:
+      operationId: registerPush
+      tags: [push]
+      summary: Say where a device receives pushes
+      description: Replaces the device's registration. A user has at most 16; one more replaces the oldest.
+      parameters: &pushDevice
+        - name: device_id
+          in: path
+          required: true
+          schema: { type: string, minLength: 1, maxLength: 128 }
+      requestBody:
+        required: true
+        content:
+          application/json:
+            schema:
+              type: object
+              properties:
+                preview: { $ref: "#/components/schemas/PushPreview" }
+                quiet_hours:
+                  type: [object, "null"]
+                  description: The device gets no notification between these local times.
+                  required: [from, to, time_zone]
+                  properties:
+                    from: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
+                    to: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
+                    time_zone: { type: string, description: "An IANA name, such as `Europe/Berlin`." }
+              oneOf:
+                - type: object
+                  required: [provider, token]
+                  properties:
+                    provider: { const: fcm }
+                    token: { type: string, minLength: 1, maxLength: 2048 }
+                - type: object
+                  required: [provider, token, topic, environment]
+                  properties:
+                    provider: { const: apns }
+                    token: { type: string, minLength: 1, maxLength: 2048 }
+                    topic: { type: string, minLength: 1, description: The app's bundle id. }
+                    environment: { type: string, enum: [production, sandbox, development] }
+                - type: object
+                  required: [provider, subscription]
+                  properties:
+                    provider: { const: webpush }
+                    subscription:
+                      type: object
+                      description: The JSON of a browser's `PushSubscription`.
+                      required: [endpoint, keys]
+                      properties:
+                        endpoint: { type: string, maxLength: 2048, description: A public HTTPS address. }
+                        keys:
+                          type: object
+                          required: [p256dh, auth]
+                          properties:
+                            p256dh: { type: string, description: "65 bytes, base64url." }
+                            auth: { type: string, description: "16 bytes, base64url." }
+      responses:
+        "204": { description: It is registered. }
+        default: { $ref: "#/components/responses/Problem" }
+    delete:
+      operationId: unregisterPush
+      tags: [push]
+      summary: Stop the pushes to a device
+      parameters: *pushDevice
+      responses:
+        "204": { description: It has no registration. }
+        default: { $ref: "#/components/responses/Problem" }
+  /v1/push/vapid:
+    get:
+      operationId: readVapidKey
+      tags: [push]
+      summary: The key with which a browser subscribes
+      responses:
+        "200":
+          description: The same at every edge.
+          content:
+            application/json:
+              schema:
+                type: object
+                required: [public_key]
+                properties:
+                  public_key: { type: string, description: "The `applicationServerKey`: a point of P-256, base64url." }
+        default: { $ref: "#/components/responses/Problem" }
   # search
   /v1/search:
     get:

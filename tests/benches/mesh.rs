@@ -10,6 +10,7 @@
 //! cargo bench -p hearth-stories -- storm       # 5,000 clients that come together over TLS, against a bare accept loop
 //! cargo bench -p hearth-stories -- inbox       # the first page of 10, 1,000 and 10,000 conversations
 //! cargo bench -p hearth-stories -- receipts    # messages to 100 readers, without receipts and with them
+//! cargo bench -p hearth-stories -- push        # pushes to 3,000 offline users, against a bare HTTP/2 client
 //! cargo bench -p hearth-stories -- channel     # 100,000 readers at twelve edges, against a channel of only those who listen
 //! cargo bench -p hearth-stories -- deployed    # processes over three Cassandra datacenters, against bare statements
 //! ```
@@ -31,6 +32,7 @@ mod idle;
 mod inbox;
 mod memory;
 mod people;
+mod push;
 mod receipts;
 mod storm;
 mod tls;
@@ -51,6 +53,7 @@ fn main() {
         ("storm", storm::run),
         ("inbox", inbox::run),
         ("receipts", receipts::run),
+        ("push", push::run),
         ("channel", channel::run),
         ("deployed", deployed::run),
     ];

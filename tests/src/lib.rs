@@ -17,6 +17,7 @@ pub mod events;
 pub mod http;
 pub mod load;
 pub mod mesh;
+pub mod push;
 pub mod replay;
 pub mod soak;
 pub mod socket;

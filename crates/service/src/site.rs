@@ -152,14 +152,22 @@ impl Site {
         if let Event::Stored(stored) = &change.event {
             return Ok(stored.tenant.clone());
         }
+        if let Event::Created(created) = &change.event {
+            return self
+                .tenants
+                .get(change.conversation, async { Ok(created.tenant.clone()) })
+                .await;
+        }
+        self.tenant_of_chat(change.conversation).await
+    }
+
+    /// As [`Site::tenant_of`], for a conversation that is known to exist.
+    pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
         let load = async {
-            if let Event::Created(created) = &change.event {
-                return Ok(created.tenant.clone());
-            }
-            let read = Box::pin(self.read_tenant(change.conversation));
+            let read = Box::pin(self.read_tenant(id));
             tokio::time::timeout(ANSWER_TIMEOUT, read).await.map_err(|_| unavailable())
         };
-        self.tenants.get(change.conversation, load).await
+        self.tenants.get(id, load).await
     }
 
     /// Reads until the conversation's first change is projected.

@@ -1,14 +1,21 @@
 //! `GET /v1/devices` and `DELETE /v1/devices/{device_id}`: what the edges of this region know of a
-//! user's devices.
+//! user's devices, and which of them are registered for push.
 
+use std::cmp::Reverse;
 use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::State;
+use bytes::Bytes;
 use http::StatusCode;
 use regional::{SoftState, Unavailable, UserKey};
-use wire::client::http::{DeviceView, DevicesResponse};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use shard_client::calls;
+use wire::client::http::DeviceView;
 use wire::command::Actor;
+use wire::limits::HTTP_BODY_BYTES;
+use wire::service::{CallHead, Caller};
 use wire::{DeviceId, ErrorCode};
 
 use super::extract::{InPaths, User};
@@ -19,30 +26,47 @@ use crate::shared::Shared;
 /// Redis may be back by then.
 const RETRY_MS: u64 = 2_000;
 
-pub(crate) async fn list(
-    State(shared): State<Arc<Shared>>,
-    user: User,
-) -> Result<Out<DevicesResponse>, Refused> {
-    let (state, user) = of(&shared, &user.actor)?;
-    shared.tell_news().await;
-    let known = state.devices(&user).await.map_err(|_: Unavailable| unknown())?;
-    let devices = known.into_iter().map(|known| DeviceView {
-        device_id: known.device.to_string(),
-        last_seen_ms: known.last_seen_ms,
-        region: shared.region_name.clone(),
-    });
-    Ok(Out(DevicesResponse { devices: devices.collect() }))
+#[derive(Serialize, Deserialize)]
+struct Device {
+    #[serde(flatten)]
+    view: DeviceView,
+    /// The provider of its registration.
+    push: Option<String>,
 }
 
-/// Ends the device's sessions at every edge of the region; its token stays good. When the answer is
-/// an error some may have ended; to ask again does no harm.
+pub(crate) async fn list(
+    State(shared): State<Arc<Shared>>,
+    User { actor, .. }: User,
+) -> Result<Out<Value>, Refused> {
+    let (state, user) = of(&shared, &actor)?;
+    shared.tell_news().await;
+    let known = state.devices(&user).await.map_err(|_: Unavailable| unknown())?;
+    // A registered device is listed even without a session here: its user must be able to remove it.
+    let mut devices: Vec<Device> = match call_push(&shared, &actor, "devices", Vec::new()).await? {
+        Some(registered) => serde_json::from_slice(&registered).map_err(|_| unknown())?,
+        None => Vec::new(),
+    };
+    for known in known {
+        let (device_id, region) = (known.device.to_string(), shared.region_name.clone());
+        let view = DeviceView { device_id, last_seen_ms: known.last_seen_ms, region };
+        match devices.iter_mut().find(|device| device.view.device_id == view.device_id) {
+            Some(registered) => registered.view = view,
+            None => devices.push(Device { view, push: None }),
+        }
+    }
+    devices.sort_by_key(|device| Reverse(device.view.last_seen_ms));
+    Ok(Out(json!({"devices": devices})))
+}
+
+/// Ends the device's sessions at every edge of the region, and drops its push registration. Its token
+/// stays good. When the answer is an error a part may be done; to ask again does no harm.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
-    user: User,
+    User { actor, .. }: User,
     InPaths([device]): InPaths<1>,
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
-    let (state, user) = of(&shared, &user.actor)?;
+    let (state, user) = of(&shared, &actor)?;
     // A session that has just begun is found, too.
     shared.tell_news().await;
     let removed = async {
@@ -59,7 +83,27 @@ pub(crate) async fn remove(
         }
         Ok(StatusCode::NO_CONTENT)
     };
-    removed.await.map_err(|_: Unavailable| unknown())
+    let unregistered = call_push(&shared, &actor, "unregister", vec![device.to_string()]);
+    let (removed, unregistered) = tokio::join!(removed, unregistered);
+    unregistered?;
+    removed.map_err(|_: Unavailable| unknown())
+}
+
+/// The body of the push service's answer; none where no node runs that service.
+async fn call_push(
+    shared: &Shared,
+    actor: &Actor,
+    operation: &str,
+    path: Vec<String>,
+) -> Result<Option<Bytes>, Refused> {
+    let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
+    let head = CallHead { caller, path, ..CallHead::new("push", operation, actor.tenant.clone()) };
+    let call = calls::call(&shared.world, &shared.route.mesh, head, calls::body(Bytes::new()));
+    let mut reply = match Box::pin(call).await {
+        Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(None),
+        reply => reply?,
+    };
+    Ok(Some(calls::read(&mut reply.body, HTTP_BODY_BYTES).await?))
 }
 
 fn of(shared: &Shared, actor: &Actor) -> Result<(Arc<dyn SoftState>, UserKey), Refused> {

@@ -1,0 +1,110 @@
+//! Picks the members of a conversation who are worth a lookup. Pure.
+
+use std::collections::{HashMap, HashSet};
+
+use wire::UserId;
+
+use crate::schedule::{Candidate, Round};
+
+/// With more members, a conversation looks each of them up once per cooldown.
+const SMALL_MEMBERS_MAX: usize = 100;
+/// A read ends it early, and a mention ignores it.
+const COOLDOWN_MS: u64 = 10 * 60 * 1000;
+
+pub(crate) struct MemberList(HashMap<UserId, Member>);
+
+struct Member {
+    joined_seq: u64,
+    cooldown_until_ms: u64,
+}
+
+impl MemberList {
+    /// Takes each member with their first seq.
+    pub(crate) fn new(members: impl IntoIterator<Item = (UserId, u64)>) -> Self {
+        let member = |(user, joined_seq)| (user, Member { joined_seq, cooldown_until_ms: 0 });
+        Self(members.into_iter().map(member).collect())
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    pub(crate) fn apply(&mut self, round: &Round) {
+        for (user, joined_seq) in &round.members {
+            match *joined_seq {
+                Some(joined_seq) => {
+                    self.0.insert(user.clone(), Member { joined_seq, cooldown_until_ms: 0 })
+                }
+                None => self.0.remove(user),
+            };
+        }
+        for user in round.reads.keys() {
+            if let Some(member) = self.0.get_mut(user) {
+                member.cooldown_until_ms = 0;
+            }
+        }
+    }
+
+    /// The members to look up, each with the messages that they missed. Starts their cooldown.
+    pub(crate) fn select<'a>(
+        &mut self,
+        round: &'a Round,
+        is_registered: impl Fn(&UserId) -> bool,
+        now_ms: u64,
+    ) -> Vec<(UserId, &'a [Candidate])> {
+        let mentioned: HashSet<_> = round.candidates.iter().flat_map(|it| &it.mentions).collect();
+        let is_large = self.len() > SMALL_MEMBERS_MAX;
+        let mut selected = Vec::new();
+        for (user, member) in &mut self.0 {
+            if is_large && now_ms < member.cooldown_until_ms && !mentioned.contains(user) {
+                continue;
+            }
+            let missed = round.missed_by(user, member.joined_seq);
+            if !missed.is_empty() && is_registered(user) {
+                member.cooldown_until_ms = now_ms + COOLDOWN_MS;
+                selected.push((user.clone(), missed));
+            }
+        }
+        selected
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{candidate, user};
+
+    fn list(members: usize) -> MemberList {
+        MemberList::new((0..members).map(|n| (user(&format!("u{n}")), 1)))
+    }
+
+    fn round(mentions: &[&str]) -> Round {
+        Round { candidates: vec![candidate(5, "ann", mentions)], ..Round::default() }
+    }
+
+    #[test]
+    fn a_large_conversation_looks_a_member_up_again_only_for_a_reason() {
+        let mut large = list(1_000);
+        let mut lookups = |round: Round, now_ms| {
+            large.apply(&round);
+            large.select(&round, |user| user.as_str().ends_with('0'), now_ms).len()
+        };
+        assert_eq!(lookups(round(&[]), 0), 100);
+        assert_eq!(lookups(round(&[]), 1), 0);
+        assert_eq!(lookups(round(&["u10", "u11"]), 2), 1);
+        assert_eq!(lookups(Round { reads: [(user("u20"), 4)].into(), ..round(&[]) }, 3), 1);
+        assert_eq!(lookups(round(&[]), COOLDOWN_MS), 98);
+    }
+
+    #[test]
+    fn a_small_conversation_selects_its_current_members_each_time() {
+        let mut small = list(1);
+        let members = [(user("u0"), None), (user("early"), Some(5)), (user("late"), Some(6))];
+        let round = Round { members: members.into(), ..round(&[]) };
+        small.apply(&round);
+        for now_ms in 0..2 {
+            let selected = small.select(&round, |_| true, now_ms);
+            assert_eq!(selected.iter().map(|(it, _)| it.as_str()).collect::<Vec<_>>(), ["early"]);
+        }
+    }
+}

@@ -1,0 +1,85 @@
+//! What a user wants to be told, and how much of it may be shown. Pure.
+
+use topology::World;
+use topology::world::{Transit, Zone};
+use wire::UserId;
+use wire::command::InboxLine;
+use wire::person::{ConversationSettings, Notify, PushPreview};
+
+use crate::schedule::Candidate;
+
+/// The message to notify a user of: the newest that mentions them, else the newest.
+pub(crate) fn choose<'a>(
+    missed: &'a [Candidate],
+    user: &UserId,
+    settings: ConversationSettings,
+    blocked: &[UserId],
+    now_ms: u64,
+) -> Option<&'a Candidate> {
+    let mut allowed = missed.iter().rev().filter(|it| blocked.binary_search(&it.sender).is_err());
+    let mention = allowed.clone().find(|it| it.mentions.contains(user));
+    match level(settings, now_ms) {
+        Notify::All => mention.or_else(|| allowed.next()),
+        Notify::Mentions => mention,
+        Notify::None => None,
+    }
+}
+
+/// Counts the unread messages that the user wants to be told of.
+pub(crate) fn unread(line: &InboxLine, now_ms: u64) -> u64 {
+    let all = line.head_seq.saturating_sub(line.read_seq);
+    match level(line.settings, now_ms) {
+        Notify::All => all,
+        Notify::Mentions => all.min(line.glimpse.mentions.into()),
+        Notify::None => 0,
+    }
+}
+
+pub(crate) fn badge(lines: &[InboxLine], now_ms: u64) -> u32 {
+    let sum: u64 = lines.iter().map(|line| unread(line, now_ms)).sum();
+    // Android takes a signed number.
+    i32::try_from(sum).unwrap_or(i32::MAX).unsigned_abs()
+}
+
+fn level(settings: ConversationSettings, now_ms: u64) -> Notify {
+    if now_ms < settings.muted_until_ms { Notify::None } else { settings.notify }
+}
+
+/// A provider stores pushes where it likes. So a pinned zone shows nothing, unless its operator
+/// allows more.
+pub(crate) fn default_preview(world: &World, zone: &Zone) -> PushPreview {
+    let is_pinned = zone.transit == Transit::Deny || zone.regions.len() < world.regions.len();
+    if is_pinned { PushPreview::None } else { PushPreview::Full }
+}
+
+pub(crate) fn stricter(a: PushPreview, b: PushPreview) -> PushPreview {
+    std::cmp::min_by_key(a, b, |preview| match preview {
+        PushPreview::None => 0,
+        PushPreview::Sender => 1,
+        PushPreview::Full => 2,
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{candidate, user};
+
+    #[test]
+    fn mutes_levels_and_blocks_decide_which_message_notifies() {
+        let missed =
+            [candidate(1, "ann", &[]), candidate(2, "eve", &["bob"]), candidate(3, "eve", &[])];
+        let chosen = |name, notify, muted_until_ms, blocked: &[UserId]| {
+            let settings = ConversationSettings { notify, muted_until_ms, ..Default::default() };
+            choose(&missed, &user(name), settings, blocked, 100).map(|it| it.seq)
+        };
+        assert_eq!(chosen("cat", Notify::All, 0, &[]), Some(3));
+        assert_eq!(chosen("bob", Notify::All, 100, &[]), Some(2));
+        assert_eq!(chosen("bob", Notify::All, 101, &[]), None);
+        assert_eq!(chosen("bob", Notify::All, 0, &[user("eve")]), Some(1));
+        assert_eq!(chosen("bob", Notify::Mentions, 0, &[]), Some(2));
+        assert_eq!(chosen("bob", Notify::Mentions, 0, &[user("eve")]), None);
+        assert_eq!(chosen("cat", Notify::Mentions, 0, &[]), None);
+        assert_eq!(chosen("bob", Notify::None, 0, &[]), None);
+    }
+}

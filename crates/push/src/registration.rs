@@ -1,0 +1,228 @@
+//! Where a device receives pushes, and what it wants to be shown. Pure.
+
+use std::collections::BTreeMap;
+
+use data_encoding::BASE64URL_NOPAD;
+use jiff::Timestamp;
+use jiff::civil::Time;
+use jiff::tz::TimeZone;
+use serde::{Deserialize, Serialize};
+use wire::DeviceId;
+use wire::person::PushPreview;
+
+/// Registrations of one user. One more replaces the oldest.
+const DEVICES_MAX: usize = 16;
+const ADDRESS_BYTES_MAX: usize = 2_048;
+
+/// The body of `PUT /v1/devices/{device_id}/push`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Registration {
+    #[serde(flatten)]
+    pub(crate) address: Address,
+    #[serde(default)]
+    pub(crate) preview: PushPreview,
+    pub(crate) quiet_hours: Option<QuietHours>,
+}
+
+/// It has no `Debug`: an address is a secret, and must not reach a log.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(tag = "provider", rename_all = "lowercase")]
+pub(crate) enum Address {
+    Fcm { token: String },
+    Apns { token: String, topic: String, environment: Environment },
+    WebPush { subscription: Subscription },
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "lowercase")]
+pub(crate) enum Environment {
+    Production,
+    /// An app's entitlement calls it `development`.
+    #[serde(alias = "development")]
+    Sandbox,
+}
+
+/// A browser's `PushSubscription`.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Subscription {
+    pub(crate) endpoint: String,
+    pub(crate) keys: Keys,
+}
+
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Keys {
+    p256dh: String,
+    auth: String,
+}
+
+/// Local times as `22:00`. `from` is inclusive, `to` is exclusive and may be on the next day.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct QuietHours {
+    from: String,
+    to: String,
+    /// An IANA name.
+    time_zone: String,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct Device {
+    pub(crate) registration: Registration,
+    pub(crate) registered_ms: u64,
+    /// The region that took the registration.
+    pub(crate) region: String,
+}
+
+/// All registrations of a user. They share one key, because each key ever used takes room in a table.
+#[derive(Clone, Default, Serialize, Deserialize)]
+pub(crate) struct Devices(pub(crate) BTreeMap<DeviceId, Device>);
+
+impl Registration {
+    /// The error tells the client what is wrong.
+    pub(crate) fn check(&self) -> Result<(), &'static str> {
+        let require = |holds: bool, mistake| if holds { Ok(()) } else { Err(mistake) };
+        let has_hours = self.quiet_hours.as_ref().is_none_or(|hours| hours.parse().is_some());
+        require(has_hours, "quiet hours take two times as HH:MM, and an IANA time zone")?;
+        match &self.address {
+            Address::Fcm { token } => require(is_word(token, b"-_:."), "this is no FCM token"),
+            // The token goes into a path, and the topic into a header.
+            Address::Apns { token, topic, .. } => {
+                require(is_word(token, b"-_"), "this is no APNs device token")?;
+                require(is_word(topic, b"-_."), "the topic is no bundle id")
+            }
+            Address::WebPush { subscription: Subscription { endpoint, keys } } => {
+                require(endpoint.len() <= ADDRESS_BYTES_MAX, "the endpoint is too long")?;
+                require(keys.decode().is_some(), "p256dh takes 65 bytes and auth 16, in base64url")
+            }
+        }
+    }
+
+    pub(crate) fn is_quiet(&self, now_ms: u64) -> bool {
+        self.quiet_hours.as_ref().and_then(|hours| hours.contain(now_ms)).unwrap_or(false)
+    }
+}
+
+fn is_word(text: &str, signs: &[u8]) -> bool {
+    (1..=ADDRESS_BYTES_MAX).contains(&text.len())
+        && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || signs.contains(&byte))
+}
+
+impl Address {
+    pub(crate) fn provider(&self) -> &'static str {
+        match self {
+            Self::Fcm { .. } => "fcm",
+            Self::Apns { .. } => "apns",
+            Self::WebPush { .. } => "webpush",
+        }
+    }
+
+    /// Safari revokes a subscription after three pushes that show nothing.
+    pub(crate) fn takes_silent_pushes(&self) -> bool {
+        !matches!(self, Self::WebPush { .. })
+    }
+}
+
+impl Keys {
+    /// The browser's public key and its authentication secret.
+    pub(crate) fn decode(&self) -> Option<([u8; 65], [u8; 16])> {
+        // Many clients use `btoa`, which pads and has the standard alphabet.
+        let bytes = |text: &str| {
+            let text = text.strip_suffix("==").or(text.strip_suffix('=')).unwrap_or(text);
+            BASE64URL_NOPAD.decode(text.replace('+', "-").replace('/', "_").as_bytes()).ok()
+        };
+        Some((bytes(&self.p256dh)?.try_into().ok()?, bytes(&self.auth)?.try_into().ok()?))
+    }
+}
+
+impl QuietHours {
+    fn parse(&self) -> Option<(Time, Time, TimeZone)> {
+        let time = |text: &str| {
+            text.parse::<Time>().ok().filter(|_| text.len() == 5 && text.contains(':'))
+        };
+        Some((time(&self.from)?, time(&self.to)?, TimeZone::get(&self.time_zone).ok()?))
+    }
+
+    fn contain(&self, now_ms: u64) -> Option<bool> {
+        let (from, to, zone) = self.parse()?;
+        let now = Timestamp::from_millisecond(i64::try_from(now_ms).ok()?).ok()?;
+        let now = zone.to_datetime(now).time();
+        Some(if from <= to { from <= now && now < to } else { from <= now || now < to })
+    }
+}
+
+impl Devices {
+    pub(crate) const KEY: &str = "push/devices";
+
+    pub(crate) fn register(&mut self, id: DeviceId, device: Device) {
+        // An app that was installed again may keep its address under a new name. It must ring once.
+        let address = &device.registration.address;
+        self.0.retain(|other, known| *other != id && known.registration.address != *address);
+        if self.0.len() >= DEVICES_MAX {
+            let oldest = self.0.iter().min_by_key(|(_, known)| known.registered_ms);
+            if let Some(oldest) = oldest.map(|(id, _)| id.clone()) {
+                self.0.remove(&oldest);
+            }
+        }
+        self.0.insert(id, device);
+    }
+
+    /// Removes an address that its provider found dead at `dead_ms`, unless it was registered later.
+    pub(crate) fn remove_dead(&mut self, address: &Address, dead_ms: u64) {
+        self.0.retain(|_, it| it.registration.address != *address || it.registered_ms > dead_ms);
+    }
+
+    /// The value for the table; none deletes the key.
+    pub(crate) fn into_value(self) -> Option<Self> {
+        (!self.0.is_empty()).then_some(self)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{from_value, json};
+
+    use super::*;
+
+    fn device(token: &str, registered_ms: u64) -> Device {
+        let registration = from_value(json!({"provider": "fcm", "token": token})).unwrap();
+        Device { registration, registered_ms, region: String::new() }
+    }
+
+    #[test]
+    fn quiet_hours_cross_midnight_and_follow_summer_time() {
+        let hours = json!({"from": "22:00", "to": "07:00", "time_zone": "Europe/Berlin"});
+        let hours: QuietHours = from_value(hours).unwrap();
+        for (utc, is_quiet) in [
+            ("2026-01-10T20:59:59Z", false),
+            ("2026-01-10T21:00:00Z", true),
+            ("2026-01-11T05:59:59Z", true),
+            ("2026-01-11T06:00:00Z", false),
+            ("2026-07-10T20:00:00Z", true),
+            ("2026-07-11T05:00:00Z", false),
+        ] {
+            let now_ms = utc.parse::<Timestamp>().unwrap().as_millisecond().unsigned_abs();
+            assert_eq!(hours.contain(now_ms), Some(is_quiet), "{utc}");
+        }
+    }
+
+    #[test]
+    fn feedback_removes_neither_a_later_registration_nor_another_token() {
+        let mut devices = Devices::default();
+        devices.register("phone".parse().unwrap(), device("a", 100));
+        devices.remove_dead(&device("a", 0).registration.address, 99);
+        devices.remove_dead(&device("b", 0).registration.address, 200);
+        assert_eq!(devices.0.len(), 1);
+        devices.remove_dead(&device("a", 0).registration.address, 100);
+        assert!(devices.into_value().is_none());
+    }
+
+    #[test]
+    fn an_address_counts_once_and_the_oldest_device_makes_room() {
+        let mut devices = Devices::default();
+        for n in 0..20 {
+            devices.register(format!("d{n}").parse().unwrap(), device(&format!("t{n}"), n));
+        }
+        devices.register("again".parse().unwrap(), device("t19", 20));
+        let has = |name: &str| devices.0.contains_key(&DeviceId::new(name).unwrap());
+        assert_eq!(["d3", "d4", "d19", "again"].map(has), [false, true, false, true]);
+    }
+}

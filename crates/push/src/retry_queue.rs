@@ -1,0 +1,130 @@
+//! The pushes of one user that wait for a retry. Pure. It names messages, and holds no content.
+
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use wire::{ConversationId, DeviceId, UserId};
+
+use crate::notification::{Kind, TTL_S};
+
+/// One more drops the oldest.
+const RETRIES_MAX: usize = 32;
+const BACKOFF_MAX: Duration = Duration::from_secs(5 * 60);
+/// A user chooses the Web Push server, and a waiting retry keeps a cursor.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(60 * 60);
+
+/// One push to one device.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Push {
+    pub(crate) device: DeviceId,
+    pub(crate) kind: Kind,
+    pub(crate) conversation: ConversationId,
+    pub(crate) seq: u64,
+    pub(crate) decided_ms: u64,
+    pub(crate) failures: u32,
+    pub(crate) due_ms: u64,
+}
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct RetryQueue {
+    /// The id of a user's stream does not tell the reader of the log whose it is.
+    pub(crate) user: UserId,
+    pub(crate) pushes: Vec<Push>,
+}
+
+impl Push {
+    /// The next attempt; none when the push would be too old by then. `jitter` is in 0..1.
+    pub(crate) fn retry(
+        &self,
+        retry_after: Option<Duration>,
+        jitter: f64,
+        now_ms: u64,
+    ) -> Option<Self> {
+        let backoff = Duration::from_secs(1 << self.failures.min(16)).min(BACKOFF_MAX);
+        let asked = retry_after.unwrap_or_default().min(RETRY_AFTER_MAX);
+        let pause = backoff.mul_f64(0.5 + jitter / 2.0).max(asked);
+        let due_ms = now_ms + u64::try_from(pause.as_millis()).ok()?;
+        let next = Self { failures: self.failures + 1, due_ms, ..self.clone() };
+        (due_ms < self.decided_ms + TTL_S * 1000).then_some(next)
+    }
+
+    fn collapses_with(&self, other: &Self) -> bool {
+        let subject = |it: &Self| (it.kind != Kind::Summary).then_some(it.conversation);
+        self.device == other.device && subject(self) == subject(other)
+    }
+}
+
+impl RetryQueue {
+    pub(crate) const KEY: &str = "push/retries";
+
+    pub(crate) fn new(user: UserId) -> Self {
+        Self { user, pushes: Vec::new() }
+    }
+
+    pub(crate) fn due_ms(&self) -> Option<u64> {
+        self.pushes.iter().map(|push| push.due_ms).min()
+    }
+
+    /// Delays a new push while its device waits: `Retry-After` holds for it too.
+    pub(crate) fn delayed(&self, new: &Push) -> Option<Push> {
+        let waiting = self.pushes.iter().filter(|push| push.device == new.device);
+        let last = waiting.max_by_key(|push| push.due_ms)?;
+        Some(Push { due_ms: last.due_ms, failures: last.failures, ..new.clone() })
+    }
+
+    /// Of the pushes for one device and conversation, the latest decision stays.
+    pub(crate) fn add(&mut self, new: Push) {
+        if self.pushes.iter().any(|it| it.collapses_with(&new) && it.decided_ms > new.decided_ms) {
+            return;
+        }
+        self.pushes.retain(|it| !it.collapses_with(&new));
+        if self.pushes.len() >= RETRIES_MAX {
+            self.pushes.remove(0);
+        }
+        self.pushes.push(new);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{conversation, user};
+
+    fn push(device: &str, seq: u64) -> Push {
+        let (device, conversation) = (device.parse().unwrap(), conversation(1));
+        Push {
+            device,
+            kind: Kind::Message,
+            conversation,
+            seq,
+            decided_ms: seq,
+            failures: 0,
+            due_ms: 0,
+        }
+    }
+
+    #[test]
+    fn pauses_double_up_to_five_minutes_and_end_after_a_day() {
+        let attempts =
+            std::iter::successors(Some(push("a", 0)), |it| it.retry(None, 1.0, it.due_ms));
+        let at_s: Vec<u64> = attempts.map(|it| it.due_ms / 1000).collect();
+        assert_eq!(at_s[..12], [0, 1, 3, 7, 15, 31, 63, 127, 255, 511, 811, 1_111]);
+        assert!((TTL_S - 300..TTL_S).contains(at_s.last().unwrap()));
+    }
+
+    #[test]
+    fn retry_after_lengthens_a_pause_up_to_an_hour() {
+        let due_ms = |s| push("a", 0).retry(Some(Duration::from_secs(s)), 0.0, 0).unwrap().due_ms;
+        assert_eq!([0, 90, u64::MAX].map(due_ms), [500, 90_000, 3_600_000]);
+    }
+
+    #[test]
+    fn a_new_push_waits_with_its_device_and_replaces_the_older_one() {
+        let mut queue = RetryQueue::new(user("bob"));
+        queue.add(Push { due_ms: 900, ..push("a", 1) });
+        assert_eq!(queue.delayed(&push("b", 2)), None);
+        queue.add(queue.delayed(&push("a", 2)).unwrap());
+        queue.add(push("a", 1));
+        assert_eq!(queue.pushes, [Push { due_ms: 900, ..push("a", 2) }]);
+    }
+}

@@ -1,0 +1,106 @@
+//! The users of a tenant who have ever registered a device. Nobody else costs a lookup.
+//!
+//! They rest in 256 tables, by hash. An index has a random version for each table that is in use.
+//! So one query proves a cached roster current, and a new user invalidates only one partition.
+
+use std::collections::{BTreeMap, HashMap, HashSet};
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::try_join_all;
+use service::{Cache, Site, Table};
+use tokio::time::Instant;
+use wire::command::Refusal;
+use wire::{TenantId, UserId};
+use xxhash_rust::xxh3::xxh3_64;
+
+const INDEX: &str = "push/roster";
+const TENANTS_CACHED: usize = 4_096;
+const PARTITIONS_CACHED: usize = 65_536;
+
+pub(crate) struct Roster(BTreeMap<u8, Arc<Partition>>);
+
+struct Partition {
+    version: u64,
+    users: HashSet<String>,
+}
+
+pub(crate) struct Rosters {
+    site: Site,
+    rosters: Cache<TenantId, Arc<Roster>>,
+    partitions: Cache<(TenantId, u8), Arc<Partition>>,
+}
+
+impl Roster {
+    pub(crate) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+
+    pub(crate) fn contains(&self, user: &UserId) -> bool {
+        self.0.get(&partition_of(user)).is_some_and(|it| it.users.contains(user.as_str()))
+    }
+}
+
+impl Rosters {
+    pub(crate) fn new(site: Site) -> Self {
+        let rosters = Cache::new(TENANTS_CACHED, Duration::MAX);
+        Self { site, rosters, partitions: Cache::new(PARTITIONS_CACHED, Duration::MAX) }
+    }
+
+    pub(crate) async fn add(&self, tenant: &TenantId, user: &UserId) -> Result<(), Refusal> {
+        let number = partition_of(user);
+        // In this order: a reader who sees the version must find the user.
+        self.table(tenant, number).put(user.as_str(), &true).await?;
+        self.site.table(tenant, INDEX).put(&number.to_string(), &rand::random::<u64>()).await
+    }
+
+    /// A roster with every user who was added before `since`.
+    pub(crate) async fn as_of(
+        &self,
+        tenant: &TenantId,
+        since: Instant,
+    ) -> Result<Arc<Roster>, Refusal> {
+        let load = async {
+            let index = self.site.table(tenant, INDEX).list::<u64>("").await?;
+            let versions: HashMap<u8, u64> = index
+                .iter()
+                .filter_map(|(key, version)| Some((key.parse().ok()?, *version)))
+                .collect();
+            let loads = versions
+                .into_iter()
+                .map(|(number, version)| self.partition(tenant, number, version));
+            Ok(Arc::new(Roster(try_join_all(loads).await?.into_iter().collect())))
+        };
+        self.rosters.get_since(tenant.clone(), since, load).await
+    }
+
+    async fn partition(
+        &self,
+        tenant: &TenantId,
+        number: u8,
+        version: u64,
+    ) -> Result<(u8, Arc<Partition>), Refusal> {
+        let key = (tenant.clone(), number);
+        loop {
+            let load = async {
+                let entries = self.table(tenant, number).list::<bool>("").await?;
+                let users = entries.into_iter().map(|(user, _)| user).collect();
+                Ok(Arc::new(Partition { version, users }))
+            };
+            let partition = self.partitions.get(key.clone(), load).await?;
+            if partition.version == version {
+                return Ok((number, partition));
+            }
+            self.partitions.forget(&key);
+        }
+    }
+
+    fn table(&self, tenant: &TenantId, number: u8) -> Table {
+        self.site.table(tenant, &format!("{INDEX}/{number}"))
+    }
+}
+
+/// It is part of the stored form, and must never change.
+fn partition_of(user: &UserId) -> u8 {
+    xxh3_64(user.as_str().as_bytes()).to_le_bytes()[0]
+}

@@ -1,0 +1,225 @@
+//! Gathers what happens in each conversation of a shard, and says when a round is due. Pure: time
+//! is a tick that the caller passes in. It keeps no message bodies.
+
+use std::collections::{HashMap, VecDeque};
+use std::mem::take;
+
+use wire::change::Event;
+use wire::receipt::Receipt;
+use wire::{ConversationId, UserId};
+
+/// Of the messages of one tick only the newest ones, and mentions, can become a notification.
+const CANDIDATES_PER_TICK: usize = 8;
+/// Of one conversation. When full, a message replaces the one before it.
+const CANDIDATES_MAX: usize = 2_048;
+
+/// A message that may become a notification.
+#[derive(Clone, Debug)]
+pub(crate) struct Candidate {
+    pub(crate) seq: u64,
+    pub(crate) sender: UserId,
+    pub(crate) mentions: Vec<UserId>,
+}
+
+/// The due work of one conversation.
+#[derive(Default)]
+pub(crate) struct Round {
+    /// Their grace is over. Oldest first.
+    pub(crate) candidates: Vec<Candidate>,
+    /// How far members have received or read.
+    pub(crate) delivered: HashMap<UserId, u64>,
+    /// Read cursors that rose since the last round. Own messages count.
+    pub(crate) reads: HashMap<UserId, u64>,
+    /// Members who joined since the last round, with their first seq; none: they left.
+    pub(crate) members: HashMap<UserId, Option<u64>>,
+    /// The conversation came from another shard, so cached members are stale.
+    pub(crate) has_moved: bool,
+}
+
+/// `H` keeps the consumer's cursor while it lives.
+pub(crate) struct Schedule<H> {
+    grace_ticks: u64,
+    conversations: HashMap<ConversationId, Pending<H>>,
+}
+
+pub(crate) struct Pending<H> {
+    tick: u64,
+    /// Each with the last tick that it covers.
+    holds: VecDeque<(u64, H)>,
+    candidates: VecDeque<(u64, Candidate)>,
+    next: Round,
+    /// Rounds of one conversation never overlap.
+    is_running: bool,
+}
+
+impl<H: Clone + PartialEq> Schedule<H> {
+    pub(crate) fn new(grace_ticks: u64) -> Self {
+        Self { grace_ticks, conversations: HashMap::new() }
+    }
+
+    pub(crate) fn len(&self) -> usize {
+        self.conversations.len()
+    }
+
+    pub(crate) fn entry(&mut self, id: ConversationId, tick: u64, hold: &H) -> &mut Pending<H> {
+        let pending = self.conversations.entry(id).or_insert_with(|| Pending {
+            tick,
+            holds: VecDeque::new(),
+            candidates: VecDeque::new(),
+            next: Round::default(),
+            is_running: false,
+        });
+        pending.tick = tick;
+        match pending.holds.back_mut() {
+            Some((covered, last)) if last == hold => *covered = tick,
+            Some(_) | None => pending.holds.push_back((tick, hold.clone())),
+        }
+        pending
+    }
+
+    /// Starts the rounds that are due. Each must be [finished](Self::finish).
+    pub(crate) fn due(&mut self, tick: u64) -> Vec<(ConversationId, Round, H)> {
+        let before_tick = tick.saturating_sub(self.grace_ticks);
+        let mut rounds = Vec::new();
+        self.conversations.retain(|id, pending| {
+            rounds.extend(pending.start(before_tick).map(|(round, hold)| (*id, round, hold)));
+            pending.is_running || !pending.holds.is_empty()
+        });
+        rounds
+    }
+
+    pub(crate) fn finish(&mut self, id: ConversationId) {
+        if let Some(pending) = self.conversations.get_mut(&id) {
+            pending.is_running = false;
+        }
+    }
+}
+
+impl<H: Clone> Pending<H> {
+    pub(crate) fn event(&mut self, event: &Event) {
+        if let Event::Message(message) = event {
+            let (sender, mentions) = (message.sender.clone(), message.draft.mentions.clone());
+            self.message(Candidate { seq: message.seq, sender, mentions });
+        } else if let Event::Revised(revised) = event
+            && revised.message.is_deleted()
+        {
+            self.candidates.retain(|(_, candidate)| candidate.seq != revised.message.seq);
+        } else if let Event::MembersChanged(changed) = event {
+            let joined_seq = Some(changed.head_seq + 1);
+            let members = &mut self.next.members;
+            members.extend(changed.added.iter().map(|(user, _)| (user.clone(), joined_seq)));
+            members.extend(changed.removed.iter().map(|user| (user.clone(), None)));
+        } else if let Event::MovedIn(_) = event {
+            self.next.has_moved = true;
+        }
+    }
+
+    pub(crate) fn receipt(&mut self, receipt: &Receipt) {
+        raise(&mut self.next.delivered, &receipt.user, receipt.seq);
+        if receipt.read {
+            raise(&mut self.next.reads, &receipt.user, receipt.seq);
+        }
+    }
+
+    fn message(&mut self, candidate: Candidate) {
+        raise(&mut self.next.delivered, &candidate.sender, candidate.seq);
+        let is_spare = |at: &usize| {
+            let (tick, older) = &self.candidates[*at];
+            *tick == self.tick && older.mentions.is_empty()
+        };
+        if let Some(at) = self.candidates.len().checked_sub(CANDIDATES_PER_TICK).filter(is_spare) {
+            self.candidates.remove(at);
+        }
+        self.candidates.truncate(CANDIDATES_MAX - 1);
+        self.candidates.push_back((self.tick, candidate));
+    }
+
+    fn start(&mut self, before_tick: u64) -> Option<(Round, H)> {
+        if self.is_running {
+            return None;
+        }
+        // The oldest hold covers all later frames too.
+        let (_, hold) = self.holds.front()?.clone();
+        self.holds.retain(|(tick, _)| *tick >= before_tick);
+        let due = self.candidates.partition_point(|(tick, _)| *tick < before_tick);
+        let Round { reads, members, has_moved, .. } = &self.next;
+        if due == 0 && reads.is_empty() && members.is_empty() && !has_moved {
+            return None;
+        }
+        let mut round = take(&mut self.next);
+        for (_, candidate) in self.candidates.drain(..due) {
+            raise(&mut round.reads, &candidate.sender, candidate.seq);
+            round.candidates.push(candidate);
+        }
+        if let Some((_, waiting)) = self.candidates.front() {
+            let ahead = round.delivered.iter().filter(|(_, seq)| **seq >= waiting.seq);
+            self.next.delivered = ahead.map(|(user, seq)| (user.clone(), *seq)).collect();
+        }
+        self.is_running = true;
+        Some((round, hold))
+    }
+}
+
+fn raise(cursors: &mut HashMap<UserId, u64>, user: &UserId, seq: u64) {
+    let cursor = cursors.entry(user.clone()).or_default();
+    *cursor = seq.max(*cursor);
+}
+
+impl Round {
+    /// The candidates that no device of this member has received.
+    pub(crate) fn missed_by(&self, user: &UserId, joined_seq: u64) -> &[Candidate] {
+        let from_seq = self.delivered.get(user).map_or(0, |seq| seq + 1).max(joined_seq);
+        &self.candidates[self.candidates.partition_point(|it| it.seq < from_seq)..]
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixtures::{candidate, conversation, user};
+
+    fn missed(round: &Round, name: &str) -> Vec<u64> {
+        round.missed_by(&user(name), 1).iter().map(|it| it.seq).collect()
+    }
+
+    #[test]
+    fn a_message_is_due_after_the_grace_for_members_without_a_receipt() {
+        let (mut schedule, id) = (Schedule::new(10), conversation(1));
+        schedule.entry(id, 0, &'a').message(candidate(1, "ann", &[]));
+        schedule.entry(id, 4, &'b').message(candidate(2, "ann", &[]));
+        let receipt = Receipt {
+            conversation: id,
+            user: user("bob"),
+            read: false,
+            device: None,
+            seq: 2,
+            private: false,
+        };
+        schedule.entry(id, 5, &'c').receipt(&receipt);
+        assert!(schedule.due(10).is_empty());
+        for (tick, seq, oldest) in [(11, 1, 'a'), (15, 2, 'b')] {
+            let (_, round, hold) = schedule.due(tick).remove(0);
+            assert_eq!(hold, oldest);
+            assert_eq!(
+                ["ann", "bob", "eve"].map(|it| missed(&round, it)),
+                [vec![], vec![], vec![seq]]
+            );
+            assert!(round.missed_by(&user("newcomer"), 3).is_empty());
+            assert!(schedule.due(99).is_empty(), "rounds do not overlap");
+            schedule.finish(id);
+        }
+        assert!(schedule.due(16).is_empty());
+        assert_eq!(schedule.len(), 0);
+    }
+
+    #[test]
+    fn a_flood_keeps_its_newest_messages_and_its_mentions() {
+        let (mut schedule, id) = (Schedule::new(0), conversation(1));
+        for seq in 1..=5_000 {
+            let mentions: &[&str] = if seq == 7 { &["bob"] } else { &[] };
+            schedule.entry(id, 0, &()).message(candidate(seq, "ann", mentions));
+        }
+        let kept: Vec<u64> = [7].into_iter().chain(4_993..=5_000).collect();
+        assert_eq!(missed(&schedule.due(1)[0].1, "bob"), kept);
+    }
+}

@@ -1,0 +1,80 @@
+// A strict FCM v1 server with its OAuth endpoint. It refuses every field that it does not know.
+const assert = require("node:assert/strict");
+const crypto = require("node:crypto");
+const fs = require("node:fs");
+const { verify } = require("./jwt.cjs");
+
+const { publicKey, privateKey } = crypto.generateKeyPairSync("rsa", { modulusLength: 2048 });
+const EMAIL = "hearth@chat.iam.example";
+const granted = new Set();
+
+const text = (it) => typeof it === "string";
+const RESERVED = /^(from$|message_type$|google\.|gcm\.)/;
+const REQUEST = {
+  message: {
+    token: text,
+    data: (it) => Object.entries(it).every(([key, value]) => !RESERVED.test(key) && text(value)),
+    notification: { title: text, body: text },
+    android: {
+      collapse_key: text,
+      priority: (it) => /^(normal|high)$/i.test(it),
+      ttl: (it) => /^\d+s$/.test(it),
+      notification: { tag: text, notification_count: Number.isInteger },
+    },
+  },
+};
+
+function check(value, shape, path) {
+  assert(shape, `unknown field ${path}`);
+  if (typeof shape === "function") return assert(shape(value), `bad value at ${path}`);
+  for (const [key, inner] of Object.entries(value)) check(inner, shape[key], `${path}.${key}`);
+}
+
+exports.writeAccount = (origin) => {
+  const account = {
+    type: "service_account",
+    project_id: "chat",
+    client_email: EMAIL,
+    private_key_id: "1",
+    private_key: privateKey.export({ type: "pkcs8", format: "pem" }),
+    token_uri: `${origin}/token`,
+  };
+  fs.writeFileSync("account.json", JSON.stringify(account));
+};
+
+exports.grant = (headers, body, origin) => {
+  assert.equal(headers["content-type"], "application/x-www-form-urlencoded");
+  const form = new URLSearchParams(body.toString());
+  assert.equal(form.get("grant_type"), "urn:ietf:params:oauth:grant-type:jwt-bearer");
+  const claims = verify(form.get("assertion"), "RS256", publicKey, 3600);
+  assert.equal(claims.iss, EMAIL);
+  // Google's library names Google, whatever the account says.
+  assert([`${origin}/token`, "https://oauth2.googleapis.com/token"].includes(claims.aud));
+  assert.match(claims.scope, /googleapis\.com\/auth\/(firebase\.messaging|cloud-platform)( |$)/);
+  const token = crypto.randomUUID();
+  granted.add(`Bearer ${token}`);
+  return { access_token: token, expires_in: 3599, token_type: "Bearer" };
+};
+
+exports.read = (headers, body) => {
+  assert(granted.has(headers.authorization));
+  assert.equal(headers["content-type"], "application/json");
+  assert(body.length <= 4096);
+  check(JSON.parse(body), REQUEST, "");
+  const { token, ...payload } = JSON.parse(body).message;
+  return { to: token, payload };
+};
+
+const ERRORS = {
+  401: ["UNAUTHENTICATED", "THIRD_PARTY_AUTH_ERROR"],
+  404: ["NOT_FOUND", "UNREGISTERED"],
+  429: ["RESOURCE_EXHAUSTED", "QUOTA_EXCEEDED"],
+  503: ["UNAVAILABLE", "UNAVAILABLE"],
+};
+
+exports.answer = (code) => {
+  if (code === 200) return { name: "projects/chat/messages/1" };
+  const [status, errorCode] = ERRORS[code];
+  const details = [{ "@type": "type.googleapis.com/google.firebase.fcm.v1.FcmError", errorCode }];
+  return { error: { code, message: status, status, details } };
+};

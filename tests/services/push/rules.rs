@@ -1,0 +1,215 @@
+//! Who is told, how often, and how much leaves. Each part has users of its own on one mesh.
+
+use std::collections::BTreeSet;
+use std::process::Command;
+
+use futures_util::future::join_all;
+use hearth_stories::mesh::Mesh;
+use hearth_stories::push::Receivers;
+use hearth_stories::socket::Socket;
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+
+use super::user::{User, android, of_seq};
+
+const BURST: usize = 4;
+const PINNED_TOKEN: &str = "pinned-5e1c07d9";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn pushes_obey_settings_budget_tenant_and_zone() {
+    let Some(far) = Receivers::start(&[]) else { return };
+    let mut mesh = Mesh::with_services(&format!(
+        "[push]\ngrace_ms = 500\nbudget = {{ burst = {BURST}, refill_s = 3600 }}\n\
+         webpush = {{ key_file = {:?}, subject = 'mailto:ops@example.org' }}\n\
+         {}[egress.zones]\neu = ['127.0.0.1']\n",
+        far.file("apns.p8"),
+        far.services("")
+    ));
+    a_channel_costs_few_lookups(&mesh, &far).await;
+    tokio::join!(
+        settings_silence(&mesh, &far),
+        previews_shrink(&mesh, &far),
+        a_flood_gets_the_budget(&mesh, &far),
+        a_pinned_tenant_shows_nothing(&mesh, &far),
+        garbage_is_refused(&mesh, &far),
+    );
+    mesh.end();
+
+    for silent in ["muted", "blocker", "asleep", "removed", "unregistered", "namesake"] {
+        assert_eq!(seqs(&far, silent), [0; 0], "{silent}");
+    }
+    assert_eq!(["mentioned", "leaver", "newcomer"].map(|it| seqs(&far, it)), [[2], [1], [2]]);
+    assert_eq!(seqs(&far, "reader0"), [1, 3]);
+    assert_eq!(kinds(&far, "flooded"), [&["message"; BURST][..], &["summary"]].concat());
+    for region in mesh.regions() {
+        let grep = Command::new("grep")
+            .args(["-rqaF", PINNED_TOKEN])
+            .arg(mesh.dir().join(&region))
+            .status();
+        assert_eq!(grep.unwrap().success(), region == "eu-west", "the registration in {region}");
+    }
+}
+
+fn seqs(far: &Receivers, address: &str) -> Vec<u64> {
+    let seqs = far.sent_to(address).into_iter().map(|it| it["payload"]["seq"].as_u64().unwrap());
+    seqs.collect::<BTreeSet<_>>().into_iter().collect()
+}
+
+/// The types of the distinct notifications, sorted.
+fn kinds(far: &Receivers, address: &str) -> Vec<String> {
+    let name = |push: Value| ["type", "tag", "seq"].map(|it| push["payload"][it].to_string());
+    let distinct: BTreeSet<_> = far.sent_to(address).into_iter().map(name).collect();
+    distinct.iter().map(|[kind, ..]| kind.trim_matches('"').to_owned()).collect()
+}
+
+async fn a_channel_costs_few_lookups(mesh: &Mesh, far: &Receivers) {
+    let (editor, readers): (_, Vec<_>) =
+        (User::new(mesh, "editor"), (0..120).map(|n| format!("reader{n}")).collect());
+    join_all(readers[..2].iter().map(|name| User::with(mesh, name, far.browser(name)))).await;
+    let news = editor.create(json!({"name": "news", "kind": "channel", "members": readers})).await;
+    for mentioned in ["reader1", "reader1", "reader0"] {
+        far.wait_for(mentioned, of_seq(editor.say(&news, "extra", &[mentioned]).await)).await;
+    }
+    let lookups = http::counter(&mesh.admin("eu-west"), "hearth_push_lookups_total").await;
+    assert!((4..20).contains(&lookups), "{lookups} lookups for 3 messages to 120 members");
+}
+
+async fn settings_silence(mesh: &Mesh, far: &Receivers) {
+    let names = [
+        "muted",
+        "mentioned",
+        "blocker",
+        "asleep",
+        "removed",
+        "unregistered",
+        "leaver",
+        "newcomer",
+    ];
+    let users = join_all(names.map(|name| User::with(mesh, name, far.browser(name)))).await;
+    let [muted, mentioned, blocker, asleep, removed, unregistered, ..] = &users[..] else {
+        unreachable!()
+    };
+    let ann = User::new(mesh, "ann");
+    let tea = ann.group(&names[..7]).await;
+    for (user, settings) in [
+        (muted, json!({"muted_until_ms": 1_u64 << 45})),
+        (mentioned, json!({"notify": "mentions"})),
+    ] {
+        user.joined(&tea).await;
+        user.must("PATCH", &format!("/v1/conversations/{tea}/settings"), settings).await;
+    }
+    blocker.must("PUT", "/v1/blocks/ann", Value::Null).await;
+    let hour = time::OffsetDateTime::now_utc().hour();
+    let [from, to] = [hour, (hour + 2) % 24].map(|hour| format!("{hour:02}:00"));
+    let mut quiet = far.browser("asleep");
+    quiet["quiet_hours"] = json!({"from": from, "to": to, "time_zone": "Atlantic/Reykjavik"});
+    asleep.register("phone", quiet).await;
+    for (user, path) in [(removed, "/v1/devices/phone"), (unregistered, "/v1/devices/phone/push")] {
+        assert_eq!(user.devices().await, json!({"phone": "webpush"}));
+        user.must("DELETE", path, Value::Null).await;
+        assert_eq!(user.devices().await, json!({}));
+    }
+    let namesake = User::at(mesh, "eu-west", "demo-eu", "leaver");
+    assert_eq!(namesake.devices().await, json!({}));
+    namesake.register("phone", far.browser("namesake")).await;
+
+    far.wait_for("leaver", of_seq(ann.say(&tea, "to all", &[]).await)).await;
+    let change = json!({"add": ["newcomer"], "remove": ["leaver"]});
+    ann.must("POST", &format!("/v1/groups/{tea}/members"), change).await;
+    ann.say(&tea, "to some", &names[..4]).await;
+    far.wait_for("newcomer", of_seq(2)).await;
+    assert_eq!(far.wait_for("mentioned", of_seq(2)).await["payload"]["badge"], 1);
+}
+
+async fn previews_shrink(mesh: &Mesh, far: &Receivers) {
+    let (cat, shy) = (User::new(mesh, "cat"), User::with(mesh, "shy", far.browser("shy")).await);
+    shy.must("PATCH", "/v1/users/me", json!({"settings": {"push_preview": "sender"}})).await;
+    let mut kiosk = far.browser("kiosk");
+    kiosk["preview"] = "none".into();
+    shy.register("kiosk", kiosk).await;
+    for badge in 1..=2 {
+        let tea = cat.group(&["shy"]).await;
+        shy.joined(&tea).await;
+        cat.say(&tea, "private", &[]).await;
+        for (address, shown) in [
+            ("shy", json!(["tea", "cat", null, badge])),
+            ("kiosk", json!([null, null, null, badge])),
+        ] {
+            let push =
+                far.wait_for(address, |push| push["payload"]["conversation_id"] == tea).await;
+            assert_eq!(
+                json!(["title", "sender", "body", "badge"].map(|it| &push["payload"][it])),
+                shown
+            );
+            assert_eq!(push["subject"], "mailto:ops@example.org");
+        }
+    }
+}
+
+/// 500 messages in ten groups, whose owners in three regions share the user's budget.
+async fn a_flood_gets_the_budget(mesh: &Mesh, far: &Receivers) {
+    User::with(mesh, "flooded", far.browser("flooded")).await;
+    let flood = async |region: &String| {
+        let loud = User::at(mesh, region, "demo", &format!("loud-{region}"));
+        let group = loud.group(&["flooded"]).await;
+        let mut socket = Socket::session(&loud.edge, &loud.token).await;
+        for n in 0..50 {
+            socket.send_message(&group, &format!("m{n}"), "hey").await.unwrap();
+        }
+        for _ in 0..50 {
+            socket.next_of("message.ack").await;
+        }
+    };
+    join_all(mesh.regions().iter().cycle().take(10).map(flood)).await;
+    eventually("the budget, the summary, and silence for the other groups", || async {
+        let name = "hearth_push_suppressed_total{reason=\"budget\"}";
+        let suppressed = http::counter(&mesh.admin("eu-west"), name).await;
+        (suppressed >= 5 && kinds(far, "flooded").len() > BURST).then_some(())
+    })
+    .await;
+}
+
+async fn a_pinned_tenant_shows_nothing(mesh: &Mesh, far: &Receivers) {
+    let [ida, jon] = ["ida", "jon"].map(|name| User::at(mesh, "eu-west", "demo-eu", name));
+    let mut abroad = far.browser("abroad");
+    abroad["subscription"]["endpoint"] = "https://push.example.com/abroad".into();
+    assert_eq!(jon.ask("PUT", "/v1/devices/desk/push", abroad).await.code(), "residency_denied");
+    let travelling = User::at(mesh, "us-east", "demo-eu", "jon");
+    assert_eq!(
+        travelling.ask("PUT", "/v1/devices/phone/push", android("t")).await.code(),
+        "wrong_zone"
+    );
+    jon.register("phone", android(PINNED_TOKEN)).await;
+    ida.say(&ida.group(&["jon"]).await, "the crown jewels", &[]).await;
+    let push = &far.wait_for(PINNED_TOKEN, |_| true).await["payload"];
+    assert_eq!(push["notification"], json!({"body": "New message"}));
+    let fields: BTreeSet<_> =
+        push["data"].as_object().unwrap().keys().map(String::as_str).collect();
+    assert_eq!(fields, ["badge", "conversation_id", "seq", "tag", "type"].into());
+}
+
+async fn garbage_is_refused(mesh: &Mesh, far: &Receivers) {
+    let browser = |field: &str, value: &str| {
+        let mut registration = far.browser("garbage");
+        *registration["subscription"].pointer_mut(field).unwrap() = value.into();
+        registration
+    };
+    let hours = json!({"from": "22:00", "to": "07:00", "time_zone": "Mars/Olympus"});
+    let mal = User::new(mesh, "mal");
+    for garbage in [
+        json!([]),
+        json!({"provider": "pigeon", "token": "t"}),
+        json!({"provider": "fcm", "token": "t", "quiet_hours": hours}),
+        json!({"provider": "apns", "token": "../x", "topic": "a", "environment": "sandbox"}),
+        android(""),
+        android(&"t".repeat(2_049)),
+        browser("/keys/auth", "AAAA"),
+        browser("/endpoint", "no url"),
+        browser("/endpoint", "https://169.254.169.254/latest"),
+        browser("/endpoint", "https://[::ffff:10.0.0.1]/"),
+    ] {
+        let answer = mal.ask("PUT", "/v1/devices/phone/push", garbage.clone()).await;
+        assert_eq!((answer.status, answer.code()), (400, "bad_request"), "{garbage}");
+    }
+    assert_eq!(mal.devices().await, json!({}));
+}

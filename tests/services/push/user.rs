@@ -1,0 +1,108 @@
+//! A user at an edge, over the bare protocol.
+
+use hearth_stories::eventually;
+use hearth_stories::http::{self, Answer};
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use serde_json::{Value, json};
+
+pub(super) struct User {
+    pub(super) edge: String,
+    pub(super) token: String,
+}
+
+impl User {
+    pub(super) fn new(mesh: &Mesh, name: &str) -> Self {
+        Self::at(mesh, "eu-west", "demo", name)
+    }
+
+    pub(super) fn at(mesh: &Mesh, region: &str, tenant: &str, name: &str) -> Self {
+        Self { edge: mesh.edge(region), token: mesh.token_of(tenant, name) }
+    }
+
+    /// A new user with one registered device.
+    pub(super) async fn with(mesh: &Mesh, name: &str, registration: Value) -> Self {
+        let user = Self::new(mesh, name);
+        user.register("phone", registration).await;
+        user
+    }
+
+    /// Repeats the request while the mesh asks for that.
+    pub(super) async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        eventually(path, || async {
+            let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            Some(answer.await.unwrap()).filter(|answer| answer.status != 503)
+        })
+        .await
+    }
+
+    pub(super) async fn must(&self, method: &str, path: &str, body: Value) -> Value {
+        let answer = self.ask(method, path, body).await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
+        answer.body
+    }
+
+    pub(super) async fn register(&self, device: &str, registration: Value) {
+        self.must("PUT", &format!("/v1/devices/{device}/push"), registration).await;
+    }
+
+    /// The provider of each device, by its name.
+    pub(super) async fn devices(&self) -> Value {
+        let listed = self.must("GET", "/v1/devices", Value::Null).await;
+        let devices = listed["devices"].as_array().unwrap().iter();
+        devices.map(|it| (it["device_id"].as_str().unwrap(), it["push"].clone())).collect()
+    }
+
+    pub(super) async fn vapid(&self) -> String {
+        self.must("GET", "/v1/push/vapid", Value::Null).await["public_key"].as_str().unwrap().into()
+    }
+
+    pub(super) async fn group(&self, members: &[&str]) -> String {
+        self.create(json!({"name": "tea", "members": members})).await
+    }
+
+    pub(super) async fn create(&self, group: Value) -> String {
+        self.must("POST", "/v1/groups", group).await["conversation_id"].as_str().unwrap().into()
+    }
+
+    /// Waits until the inbox has the conversation. Names, settings and badges come from there.
+    pub(super) async fn joined(&self, conversation: &str) {
+        eventually("a line in the inbox", || async {
+            let inbox = self.must("GET", "/v1/inbox", Value::Null).await;
+            inbox.to_string().contains(conversation).then_some(())
+        })
+        .await;
+    }
+
+    pub(super) async fn say(&self, conversation: &str, body: &str, mentions: &[&str]) -> u64 {
+        let id = rand::random::<u64>().to_string();
+        let message = json!({"conversation_id": conversation, "client_msg_id": id,
+                             "body": body, "mentions": mentions});
+        self.must("POST", "/v1/messages", message).await["seq"].as_u64().unwrap()
+    }
+
+    /// Returns when the receipt is committed. A receipt may be lost, so it is repeated.
+    pub(super) async fn confirm(&self, name: &str, conversation: &str, kind: &str, seq: u64) {
+        let laptop = tokio::sync::Mutex::new(Socket::session(&self.edge, &self.token).await);
+        let path = format!("/v1/conversations/{conversation}/receipts");
+        eventually("the receipt", || async {
+            let frame = json!({"type": "receipt.send", "conversation_id": conversation,
+                               "payload": {"kind": kind, "seq": seq}});
+            laptop.lock().await.send(frame).await.unwrap();
+            let receipts = self.must("GET", &path, Value::Null).await;
+            let own = receipts["members"].as_array()?.iter().find(|it| it["user_id"] == name)?;
+            (own[format!("{kind}_seq")] == seq).then_some(())
+        })
+        .await;
+    }
+}
+
+pub(super) fn android(token: &str) -> Value {
+    json!({"provider": "fcm", "token": token})
+}
+
+/// Fits a Web Push or an APNs push of this message.
+pub(super) fn of_seq(seq: u64) -> impl Fn(&Value) -> bool {
+    move |push| push["payload"]["seq"] == seq
+}

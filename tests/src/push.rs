@@ -1,0 +1,187 @@
+//! The far end of pushes: the programs of `tests/services/push/receivers`, and what they received.
+
+use std::fs::{self, File};
+use std::io::{BufRead as _, BufReader};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+use std::sync::{Arc, Mutex};
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use crate::{HANG_TIMEOUT, eventually_within, http};
+
+/// A Web Push service and an FCM server; on request also Firefox and an APNs server.
+pub struct Receivers {
+    /// Each ends when its standard input closes, so none outlives a test that is killed.
+    programs: Vec<Child>,
+    dir: TempDir,
+    ready: Value,
+    received: Arc<Mutex<Vec<Value>>>,
+}
+
+impl Receivers {
+    /// None when this machine lacks node, or one of the programs that the caller `needs`.
+    #[must_use]
+    pub fn start(needs: &[&str]) -> Option<Self> {
+        let path = std::env::var_os("PATH").unwrap_or_default();
+        for program in ["node", "npm", "openssl"].iter().chain(needs) {
+            if !std::env::split_paths(&path).any(|dir| dir.join(program).exists()) {
+                test_cluster::skip(&format!("stories of push need `{program}`"));
+                return None;
+            }
+        }
+        let modules = fetch("package.json", "npm install --prefix . --no-audit --ignore-scripts");
+        let dir = tempfile::tempdir().unwrap();
+        let mut this =
+            Self { programs: Vec::new(), dir, ready: Value::Null, received: Arc::default() };
+        this.ready = this.spawn(
+            Command::new("node")
+                .arg(source("main.cjs"))
+                .env("NODE_PATH", modules.join("node_modules")),
+        );
+        Some(this)
+    }
+
+    /// Starts pushy's mock server. Returns its section of the services file.
+    pub fn start_apns(&mut self) -> String {
+        let jars = fetch(
+            "pom.xml",
+            "mvn -B -q --strict-checksums dependency:copy-dependencies -DoutputDirectory=.",
+        );
+        let mut java = Command::new("java");
+        java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "-cp"]);
+        let port = self.spawn(java.arg(jars.join("*")).arg(source("Apns.java")));
+        format!(
+            "[push.apns]\nkey_file = {:?}\nkey_id = 'KEY'\nteam_id = 'TEAM'\n\
+             url = 'https://127.0.0.1:{port}'\n",
+            self.file("apns.p8")
+        )
+    }
+
+    /// Firefox subscribes with this VAPID key. Returns the subscription.
+    pub async fn start_firefox(&self, vapid: &str) -> Value {
+        self.ask(&format!("/firefox/{vapid}"), Value::Null).await;
+        self.wait_for("subscription", |_| true).await["payload"].take()
+    }
+
+    /// Google's library sends to the token `from-firebase`. Blocks.
+    pub fn send_by_firebase(&self, conversation: &str, tag: &str) {
+        let install =
+            "python3 -m venv . && bin/pip install -q --no-deps --no-compile -r requirements.txt";
+        let mut python = Command::new(fetch("requirements.txt", install).join("bin/python"));
+        python.env("REQUESTS_CA_BUNDLE", self.file("server.pem")).env("no_proxy", "127.0.0.1");
+        python.arg(source("firebase.py")).arg(self.file("account.json"));
+        must(python.args([self.url(), conversation, tag]));
+    }
+
+    /// The sections `[egress]` and `[push.fcm]`, with FCM under this path of the server.
+    #[must_use]
+    pub fn services(&self, fcm_path: &str) -> String {
+        format!(
+            "[egress]\nca_files = [{:?}]\n\
+             [push.fcm]\nservice_account_file = {:?}\nurl = '{}{fcm_path}'\n",
+            self.file("server.pem"),
+            self.file("account.json"),
+            self.url()
+        )
+    }
+
+    /// Over TLS, with HTTP/2.
+    #[must_use]
+    pub fn url(&self) -> &str {
+        self.ready["tls"].as_str().unwrap()
+    }
+
+    #[must_use]
+    pub fn file(&self, name: &str) -> PathBuf {
+        self.dir.path().join(name)
+    }
+
+    /// The registration of a browser. An address that begins with `dead` is gone, at FCM too.
+    #[must_use]
+    pub fn browser(&self, address: &str) -> Value {
+        let endpoint = format!("{}/push/{address}", self.url());
+        json!({"provider": "webpush", "subscription": {"endpoint": endpoint, "keys": self.ready["keys"]}})
+    }
+
+    /// From now on pushes to the address get this answer. Status 0: they get none.
+    pub async fn answer(&self, address: &str, status: u16, retry_after_s: u64) {
+        let answer = json!({"status": status, "headers": {"retry-after": retry_after_s}});
+        self.ask(&format!("/answer/{address}"), answer).await;
+    }
+
+    /// Counts the requests below the path `/sink`.
+    pub async fn sunk(&self) -> u64 {
+        self.ask("/sink", Value::Null).await.as_u64().unwrap()
+    }
+
+    /// All attempts so far. Fails when any request broke a provider's rules.
+    #[must_use]
+    pub fn sent_to(&self, address: &str) -> Vec<Value> {
+        let received = self.received.lock().unwrap();
+        assert_eq!(received.iter().find(|push| push["to"] == "invalid"), None);
+        received.iter().filter(|push| push["to"] == address).cloned().collect()
+    }
+
+    /// The first attempt that fits. The deadline allows for Firefox's start on a busy machine.
+    pub async fn wait_for(&self, address: &str, fits: impl Fn(&Value) -> bool) -> Value {
+        let look = || async { self.sent_to(address).into_iter().find(&fits) };
+        eventually_within(2 * HANG_TIMEOUT, &format!("a push to {address}"), look).await
+    }
+
+    async fn ask(&self, path: &str, body: Value) -> Value {
+        let answer = http::post(self.ready["plain"].as_str().unwrap(), path, "", body).await;
+        assert_eq!(answer.status, 200);
+        answer.body
+    }
+
+    /// Returns the program's first line, and collects the others.
+    fn spawn(&mut self, command: &mut Command) -> Value {
+        command.current_dir(self.dir.path()).stdin(Stdio::piped()).stdout(Stdio::piped());
+        let mut program = command.spawn().unwrap();
+        let lines = BufReader::new(program.stdout.take().unwrap()).lines().map_while(Result::ok);
+        self.programs.push(program);
+        let mut lines = lines.filter_map(|line| serde_json::from_str::<Value>(&line).ok());
+        let (first, received) = (lines.next().expect("a receiver starts"), self.received.clone());
+        std::thread::spawn(move || lines.for_each(|line| received.lock().unwrap().push(line)));
+        first
+    }
+}
+
+impl Drop for Receivers {
+    fn drop(&mut self) {
+        for program in &mut self.programs {
+            // This closes its standard input first.
+            let _ = program.wait();
+        }
+    }
+}
+
+fn source(name: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("services/push/receivers").join(name)
+}
+
+/// Installs the packages of a manifest under `target`, once for each version of it.
+fn fetch(manifest: &str, install: &str) -> PathBuf {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).with_file_name("target").join("push");
+    fs::create_dir_all(&root).unwrap();
+    let dir = root.join(manifest).with_extension("");
+    let lock = File::create(dir.with_extension("lock")).unwrap();
+    lock.lock().unwrap();
+    let wanted = fs::read(source(manifest)).unwrap();
+    if !fs::read(dir.join("installed")).is_ok_and(|installed| installed == wanted) {
+        let _ = fs::remove_dir_all(&dir);
+        fs::create_dir(&dir).unwrap();
+        fs::write(dir.join(manifest), &wanted).unwrap();
+        must(Command::new("sh").args(["-c", install]).current_dir(&dir));
+        fs::write(dir.join("installed"), wanted).unwrap();
+    }
+    dir
+}
+
+fn must(command: &mut Command) {
+    let output = command.output().unwrap();
+    let said = String::from_utf8_lossy(&output.stdout) + String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.success(), "{command:?}: {said}");
+}
