@@ -6,6 +6,7 @@
 //! cargo bench -p hearth-stories -- fanout      # one event to 5,000 sockets, against a raw send loop
 //! cargo bench -p hearth-stories -- idle        # memory of 5,000 idle sessions, plain and over TLS
 //! cargo bench -p hearth-stories -- memory      # what an edge gives back after a burst
+//! cargo bench -p hearth-stories -- media       # upload and download of a file, against the bare S3 server
 //! cargo bench -p hearth-stories -- handshakes  # TLS handshakes of an edge, against a bare accept loop
 //! cargo bench -p hearth-stories -- storm       # 5,000 clients that come together over TLS, against a bare accept loop
 //! cargo bench -p hearth-stories -- inbox       # the first page of 10, 1,000 and 10,000 conversations
@@ -30,6 +31,7 @@ mod fanout;
 mod handshakes;
 mod idle;
 mod inbox;
+mod media;
 mod memory;
 mod people;
 mod push;
@@ -49,6 +51,7 @@ fn main() {
         ("fanout", fanout::run),
         ("idle", idle::run),
         ("memory", memory::run),
+        ("media", media::run),
         ("handshakes", handshakes::run),
         ("storm", storm::run),
         ("inbox", inbox::run),

@@ -1,1 +1,119 @@
-//! Stories of media.
+//! Files: in the folders of `hearth up`, and in a real S3 server with a real clamd.
+
+#[path = "media/bucket.rs"]
+mod bucket;
+#[path = "media/crash.rs"]
+mod crash;
+#[path = "media/folder.rs"]
+mod folder;
+
+use std::fs;
+use std::path::Path;
+
+use hearth_stories::eventually;
+use hearth_stories::http::Answer;
+use hearth_stories::media::{User, connect, put, slice};
+use image::ImageEncoder as _;
+use serde_json::{Value, json};
+use tokio::io::AsyncWriteExt as _;
+
+/// The only region of the zone of `demo-eu`.
+const EU: &str = "eu-west";
+const US: &str = "us-east";
+/// It stands in the EXIF of [`photo`].
+const PLACE: &[u8] = b"52.5200N 13.4050E";
+
+/// A JPEG of 640 by 48 pixels.
+fn photo() -> Vec<u8> {
+    let mut file = Vec::new();
+    let mut encoder = image::codecs::jpeg::JpegEncoder::new(&mut file);
+    encoder.set_exif_metadata([b"II*\0\x08\0\0\0\0\0\0\0\0\0", PLACE].concat()).unwrap();
+    encoder.write_image(&vec![90; 640 * 48], 640, 48, image::ExtendedColorType::L8).unwrap();
+    assert!(contains(&file, PLACE));
+    file
+}
+
+fn contains(bytes: &[u8], needle: &[u8]) -> bool {
+    bytes.windows(needle.len()).any(|window| window == needle)
+}
+
+/// Whether a file under the path holds these bytes. `grep` is quick in a debug build too.
+fn holds(path: &Path, needle: &[u8]) -> bool {
+    assert!(fs::exists(path).unwrap());
+    let mut grep = std::process::Command::new("grep");
+    grep.args(["-rqsF", str::from_utf8(needle).unwrap()]).arg(path).env("LC_ALL", "C");
+    grep.status().unwrap().success()
+}
+
+async fn until_erased(path: &Path, needle: &[u8]) {
+    let what = format!("the end of {}", String::from_utf8_lossy(needle));
+    eventually(&what, || async { (!holds(path, needle)).then_some(()) }).await;
+}
+
+async fn until_status(user: &User, id: &str, status: u16) {
+    let what = format!("{status} for a file");
+    eventually(&what, || async { (user.show(id).await.status == status).then_some(()) }).await;
+}
+
+async fn group(owner: &User, members: &[&str]) -> String {
+    let group =
+        owner.must("POST", "/v1/groups", json!({"name": "album", "members": members})).await;
+    group["conversation_id"].as_str().unwrap().to_owned()
+}
+
+fn message(conversation: &str, id: &str) -> Value {
+    json!({"conversation_id": conversation, "client_msg_id": id, "body": "", "attachments": [{"media_id": id}]})
+}
+
+async fn post(user: &User, conversation: &str, id: &str) -> Answer {
+    user.ask("POST", "/v1/messages", message(conversation, id)).await
+}
+
+/// Posts a file, and returns the path of its message.
+async fn posted(user: &User, conversation: &str, id: &str) -> String {
+    let ack = user.must("POST", "/v1/messages", message(conversation, id)).await;
+    format!("/v1/conversations/{conversation}/messages/{}", ack["seq"])
+}
+
+async fn delete(user: &User, message: &str) {
+    let name = rand::random::<u64>();
+    user.must("DELETE", &format!("{message}?client_msg_id={name}"), Value::Null).await;
+}
+
+/// Sends half of the parts, and drops the connection in the middle of the next.
+async fn cut_in_half(upload: &Value, content: &[u8]) {
+    let parts = upload["parts"].as_array().unwrap();
+    let (sent, rest) = parts.split_at(parts.len() / 2);
+    for part in sent {
+        put(&part["url"], slice(content, part)).await;
+    }
+    let (mut stream, host, path) = connect(&rest[0]["url"]).await;
+    let part = slice(content, &rest[0]);
+    let head =
+        format!("PUT {path} HTTP/1.1\r\nhost: {host}\r\ncontent-length: {}\r\n\r\n", part.len());
+    stream.write_all(&[head.as_bytes(), &part[..part.len() / 2]].concat()).await.unwrap();
+}
+
+/// Sends only the other half.
+async fn resume(user: &User, id: &str, content: &[u8]) {
+    let early = user.ask("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
+    assert_eq!(early.code(), "conflict");
+    let resumed = user.must("GET", &format!("/v1/media/{id}/upload"), Value::Null).await;
+    let parts = resumed["upload"]["parts"].as_array().unwrap();
+    for (n, part) in parts.iter().enumerate() {
+        assert_eq!(part["uploaded"], n < parts.len() / 2, "part {n}");
+        if part["uploaded"] == false {
+            put(&part["url"], slice(content, part)).await;
+        }
+    }
+    assert_eq!(user.complete(id).await["state"], "ready");
+    assert!(user.download(id).await.body() == content);
+}
+
+/// A rejected file has no URL, and cannot be posted.
+async fn is_rejected(user: &User, id: &str, reason: &str) {
+    let media = user.complete(id).await;
+    assert_eq!([&media["state"], &media["reason"]], ["rejected", reason]);
+    assert_eq!(user.show(id).await.body.get("url"), None);
+    assert_eq!(post(user, &group(user, &[]).await, id).await.code(), "bad_request");
+}

@@ -16,6 +16,7 @@ pub mod deployment;
 pub mod events;
 pub mod http;
 pub mod load;
+pub mod media;
 pub mod mesh;
 pub mod push;
 pub mod replay;

@@ -1,0 +1,113 @@
+//! Who may read a file: its owner, and whoever can see a message or an avatar with it.
+//!
+//! The conversation answers in the reader's name. So a commit grants access at once, a deletion or
+//! a removal ends it at once, and a failed send grants nothing.
+
+use futures_util::{StreamExt as _, stream};
+use wire::change::{Recorded, Setting};
+use wire::command::{Actor, Answer, Query, Refusal};
+use wire::limits::HISTORY_PAGE_MAX;
+use wire::{ConversationId, ErrorCode};
+
+use crate::record::{Record, Reference};
+use crate::shared::{File, not_found};
+
+const QUERIES_AT_ONCE: usize = 8;
+/// Pages of history in which the message of a pending send is looked for.
+const PAGES_MAX: usize = 10;
+
+/// # Errors
+/// `not_found`, or a retryable refusal when a conversation that might grant access does not answer.
+pub(crate) async fn readable(file: &File, reader: &Actor) -> Result<Record, Refusal> {
+    let record = file.record().await?.ok_or_else(not_found)?;
+    if record.owner == reader.user {
+        return Ok(record);
+    }
+    record.content().ok_or_else(not_found)?;
+    let references: Vec<Reference> = record.references.values().copied().collect();
+    let mut answers = stream::iter(references)
+        .map(|reference| shows(file, reference, Some(reader.clone())))
+        .buffer_unordered(QUERIES_AT_ONCE);
+    let mut refusal = not_found();
+    while let Some(answer) = answers.next().await {
+        match answer {
+            Ok(true) => return Ok(record),
+            Ok(false) => {}
+            Err(unknown) => refusal = unknown,
+        }
+    }
+    if is_owners_avatar(file, &record).await? { Ok(record) } else { Err(refusal) }
+}
+
+/// Only the owner's own profile counts. Otherwise anybody who knows an id could publish the file.
+pub(crate) async fn is_owners_avatar(file: &File, record: &Record) -> Result<bool, Refusal> {
+    let user = record.owner.clone();
+    let stream =
+        file.shared.site.world.user_stream_id(&file.tenant, &user).ok_or_else(not_found)?;
+    let actor = Actor { tenant: file.tenant.clone(), user: user.clone(), device: None };
+    let answer = ask(file, stream, Some(actor), Query::Person { user }).await?;
+    Ok(
+        matches!(answer, Some(Answer::Person(it)) if it.profile.avatar_media_id == file.id.to_string()),
+    )
+}
+
+/// Whether the reader sees the file there now. No reader: whether anybody does.
+pub(crate) async fn shows(
+    file: &File,
+    reference: Reference,
+    reader: Option<Actor>,
+) -> Result<bool, Refusal> {
+    match reference {
+        Reference::Posted { conversation, seq } => {
+            in_history(file, conversation, reader, seq.saturating_sub(1), &[1]).await
+        }
+        Reference::Pending { conversation, after_seq, .. } => {
+            in_history(file, conversation, reader, after_seq, &[HISTORY_PAGE_MAX; PAGES_MAX]).await
+        }
+        Reference::Avatar { conversation } => {
+            let answer =
+                ask(file, conversation, reader, Query::View { members_after: None }).await?;
+            let avatar = Setting::AvatarMediaId(file.id.to_string().into());
+            Ok(matches!(answer, Some(Answer::View { view, .. }) if view.settings.contains(&avatar)))
+        }
+    }
+}
+
+/// Looks for the file in pages of these sizes.
+async fn in_history(
+    file: &File,
+    conversation: ConversationId,
+    reader: Option<Actor>,
+    mut after_seq: u64,
+    pages: &[u16],
+) -> Result<bool, Refusal> {
+    let id = file.id.to_string();
+    for &limit in pages {
+        let query = Query::History { before: None, after: Some(after_seq), limit, notes: false };
+        let answer = ask(file, conversation, reader.clone(), query).await?;
+        let Some(Answer::History { messages, has_more, .. }) = answer else { break };
+        for message in messages.iter().filter_map(|change: &Recorded| change.event.message()) {
+            if message.draft.attachments.iter().any(|attachment| attachment.media_id == id) {
+                return Ok(true);
+            }
+            after_seq = message.seq;
+        }
+        if !has_more {
+            break;
+        }
+    }
+    Ok(false)
+}
+
+/// None: the conversation is closed to the reader.
+async fn ask(
+    file: &File,
+    conversation: ConversationId,
+    reader: Option<Actor>,
+    query: Query,
+) -> Result<Option<Answer>, Refusal> {
+    match file.shared.site.query(conversation, reader, query).await {
+        Err(Refusal { code: ErrorCode::NotFound | ErrorCode::NotAMember, .. }) => Ok(None),
+        answer => answer.map(Some),
+    }
+}

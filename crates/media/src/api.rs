@@ -1,0 +1,48 @@
+//! The calls that the edge forwards. A call that needs another region's folder goes on to it.
+
+mod attach;
+mod blobs;
+mod links;
+mod uploads;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use service::{Call, Handler, Reply};
+use wire::command::Refusal;
+
+use crate::shared::{File, Shared};
+use crate::{access, sweeper};
+use links::Links;
+
+pub(crate) struct Api(pub(crate) Arc<Shared>);
+
+#[async_trait]
+impl Handler for Api {
+    async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let shared = &self.0;
+        let file = |call: &Call| shared.file(&call.head.tenant, call.path(0)?);
+        match call.operation() {
+            "create" => uploads::create(shared, call).await,
+            "resume" | "complete" if !file(&call)?.is_reachable() => {
+                call.head.region = Some(file(&call)?.id.region());
+                shared.site.call(call.head, call.body).await
+            }
+            "resume" => uploads::resume(file(&call)?, call).await,
+            "complete" => uploads::complete(file(&call)?, call).await,
+            "show" => show(file(&call)?, call).await,
+            "upload" => blobs::put(shared, call).await,
+            "download" => blobs::get(shared, call).await,
+            "attach" => attach::attach(shared, call).await,
+            "review" => sweeper::review(&file(&call)?).await.map(|()| Reply::empty()),
+            _ => Err(call.unknown()),
+        }
+    }
+}
+
+/// `GET /v1/media/{id}`
+async fn show(file: File, call: Call) -> Result<Reply, Refusal> {
+    let links = Links::new(&file, &call)?;
+    let record = access::readable(&file, &call.actor()?).await?;
+    Ok(Reply::json(200, &links.describe(&record).await?))
+}

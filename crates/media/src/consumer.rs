@@ -1,0 +1,106 @@
+//! Follows the log and keeps the references of files current. A message without attachments costs
+//! no read. Every step is idempotent, and readers do not wait for any but a group's avatar.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use conversation::log::LogFrame;
+use futures_util::future::try_join_all;
+use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use wire::change::{Change, Event, Setting};
+use wire::command::{Refusal, message_id};
+use wire::{ErrorCode, UserId};
+
+use crate::id::MediaId;
+use crate::record::{Record, Reference};
+use crate::shared::{File, Shared};
+use crate::sweeper;
+
+pub(crate) struct References(pub(crate) Arc<Shared>);
+
+#[async_trait]
+impl Consumer for References {
+    fn name(&self) -> &'static str {
+        "media"
+    }
+
+    async fn frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        _: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        for change in &frame.changes {
+            let Some((ids, effect)) = effect(change) else { continue };
+            let tenant = self.0.site.tenant_of(change).await?;
+            let mut applying = Vec::new();
+            for id in ids {
+                applying.extend(self.0.file(&tenant, id).map(|file| apply(file, &effect)));
+            }
+            try_join_all(applying).await?;
+        }
+        Ok(Done::Now)
+    }
+}
+
+enum Effect<'a> {
+    /// With `owner`: only if that user owns the file.
+    Add {
+        name: String,
+        reference: Reference,
+        owner: Option<&'a UserId>,
+    },
+    Remove {
+        name: String,
+    },
+}
+
+/// The media ids that a change touches, and how.
+fn effect(change: &Change) -> Option<(Vec<&str>, Effect<'_>)> {
+    let conversation = change.conversation;
+    if let Event::Message(message) = &change.event
+        && !message.draft.attachments.is_empty()
+    {
+        let ids = message.draft.attachments.iter().map(|it| it.media_id.as_str()).collect();
+        let name = message_id(&conversation, message).to_string();
+        let reference = Reference::Posted { conversation, seq: message.seq };
+        return Some((ids, Effect::Add { name, reference, owner: None }));
+    }
+    if let Event::Revised(revised) = &change.event
+        && !revised.detached.is_empty()
+    {
+        let name = message_id(&conversation, &revised.message).to_string();
+        return Some((
+            revised.detached.iter().map(|id| id.as_str()).collect(),
+            Effect::Remove { name },
+        ));
+    }
+    let Event::SettingsChanged(changed) = &change.event else { return None };
+    changed.settings.iter().find_map(|setting| {
+        let Setting::AvatarMediaId(id) = setting else { return None };
+        MediaId::parse(id)?;
+        let (name, reference) = (conversation.to_string(), Reference::Avatar { conversation });
+        Some((vec![id.as_str()], Effect::Add { name, reference, owner: Some(&changed.by) }))
+    })
+}
+
+async fn apply(file: File, effect: &Effect<'_>) -> Result<(), Refusal> {
+    let change = |record: &mut Record| match effect {
+        Effect::Add { owner: Some(user), .. } if **user != record.owner => Ok(()),
+        Effect::Add { name, reference, .. } => record.refer(name, *reference),
+        Effect::Remove { name } => {
+            record.references.remove(name);
+            record.was_detached = true;
+            Ok(())
+        }
+    };
+    match file.change(change).await {
+        Ok(Some(record)) if record.was_detached && !record.is_posted() => {
+            sweeper::request_review(&file).await
+        }
+        Err(error) if error.code == ErrorCode::QuotaExceeded => {
+            tracing::warn!(%error, media = %file.id, "media reference does not fit, skipping it");
+            Ok(())
+        }
+        changed => changed.map(drop),
+    }
+}

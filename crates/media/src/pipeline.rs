@@ -1,0 +1,229 @@
+//! From `scanning` to `ready` or `rejected`: copy, hash, detect the type, scan, strip.
+//!
+//! The client's URL can still overwrite the upload. So the upload is read once, and every check
+//! sees those bytes. Runs may overlap or crash; the first verdict in the record counts.
+
+use std::sync::PoisonError;
+use std::time::Duration;
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use image::ImageFormat;
+use ring::digest::{Context, SHA256, digest};
+use service::Body;
+use tokio::task::JoinHandle;
+use tokio::time::timeout;
+use wire::ErrorCode;
+use wire::client::media::CreateMedia;
+use wire::command::Refusal;
+
+use crate::inspect::image::{PrepareError, Prepared};
+use crate::inspect::{self, HEAD_BYTES, OPAQUE};
+use crate::record::{Content, Reason, Record, State};
+use crate::shared::{File, random_hex};
+use crate::storage::{Storage, Writer};
+use crate::ticket::Variant;
+use crate::{quota, scanner};
+
+/// Checks of one tenant that run or wait. Full: the file keeps `scanning` until a later sweep.
+const QUEUED_MAX: usize = 256;
+const CHECK_TIMEOUT: Duration = Duration::from_secs(15 * 60);
+const DECODE_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Starts the check in a task, which outlives the call. None: it runs already, or the queue is full.
+pub(crate) fn begin(file: &File) -> Option<JoinHandle<()>> {
+    let mut queued = file.lane.queued.lock().unwrap_or_else(PoisonError::into_inner);
+    if queued.len() >= QUEUED_MAX || !queued.insert(file.id) {
+        return None;
+    }
+    let (tasks, file) = (&file.shared.site.tasks, file.clone());
+    Some(tasks.spawn_until_stop("media check", async move {
+        let _running = file.lane.running.acquire().await;
+        if let Err(error) = Box::pin(run(&file)).await {
+            tracing::warn!(%error, media = %file.id, "media check failed, retrying with a later sweep");
+            metrics::counter!("hearth_media_checks_total", "outcome" => "failed").increment(1);
+        }
+        file.lane.queued.lock().unwrap_or_else(PoisonError::into_inner).remove(&file.id);
+    }))
+}
+
+async fn run(file: &File) -> Result<(), Refusal> {
+    let storage = file.storage().await?;
+    match file.record().await? {
+        // The marker is written just before the state changes.
+        Some(Record { state: State::Uploading, .. }) => return Ok(()),
+        Some(record) if record.state == State::Scanning => {
+            let attempt = Attempt { file, storage, record: &record, name: random_hex() };
+            attempt.decide().await?;
+        }
+        Some(_) | None => {}
+    }
+    storage.delete_under(&file.keys.incoming).await?;
+    storage.delete(&file.keys.scan_marker).await
+}
+
+#[derive(Debug, thiserror::Error)]
+enum CheckError {
+    /// Final.
+    #[error("rejected: {}", .0.code())]
+    Rejected(Reason),
+    /// No verdict.
+    #[error(transparent)]
+    Failed(#[from] Refusal),
+}
+
+struct Attempt<'a> {
+    file: &'a File,
+    storage: &'a Storage,
+    record: &'a Record,
+    name: String,
+}
+
+impl Attempt<'_> {
+    async fn decide(&self) -> Result<(), Refusal> {
+        let Self { file, storage, .. } = self;
+        let own = file.keys.attempt(&self.name);
+        let late = |_| Err(Refusal::new(ErrorCode::Overloaded, "the check timed out").into());
+        let checked = timeout(CHECK_TIMEOUT, Box::pin(self.check())).await.unwrap_or_else(late);
+        if checked.is_err() {
+            storage.delete_under(&own).await?;
+        }
+        let (verdict, outcome) = match checked {
+            Ok(content) => (State::Ready(content), "ready"),
+            Err(CheckError::Rejected(reason)) => (State::Rejected(reason), reason.code()),
+            Err(CheckError::Failed(refusal)) => return Err(refusal),
+        };
+        let decide = |record: &mut Record| {
+            if record.state != State::Scanning {
+                return Err(Refusal::new(ErrorCode::Conflict, "another run has decided"));
+            }
+            record.state = verdict.clone();
+            Ok(())
+        };
+        // After an error the write may still have counted, so the objects stay for the sweeper.
+        match file.change(decide).await {
+            Ok(Some(_)) => {}
+            Ok(None) => return storage.delete_under(&own).await,
+            Err(refusal) if refusal.code == ErrorCode::Conflict => return Ok(()),
+            Err(refusal) => return Err(refusal),
+        }
+        metrics::counter!("hearth_media_checks_total", "outcome" => outcome).increment(1);
+        if let State::Rejected(_) = verdict {
+            quota::release(file, self.record.declared.bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn check(&self) -> Result<Content, CheckError> {
+        let Self { file, storage, record, .. } = self;
+        let parts = record.sources(&storage.arrived(&file.keys).await?);
+        let parts = parts.ok_or(CheckError::Rejected(Reason::SizeMismatch))?;
+        let upload = storage.read(parts.into_iter().map(|part| file.keys.part(part)).collect());
+        let (head, upload) = peek(limited(upload, record.declared.bytes + 1)).await?;
+        let content_type = inspect::content_type(&head, &record.declared.content_type);
+        self.check_type(content_type)?;
+        let copy = self.copy(upload, content_type).await?;
+        if !scanner::is_clean(file, self.read_copy()).await? {
+            return Err(CheckError::Rejected(Reason::Scanner));
+        }
+        match inspect::image::format(content_type) {
+            Some(format) => self.rewrite_image(copy, format).await,
+            None => Ok(copy),
+        }
+    }
+
+    fn check_type(&self, content_type: &str) -> Result<(), CheckError> {
+        let denied = &self.file.shared.config.denied_types;
+        match denied.iter().any(|prefix| content_type.starts_with(prefix)) {
+            true => Err(CheckError::Rejected(Reason::TypeDenied)),
+            false => Ok(()),
+        }
+    }
+
+    async fn copy(&self, upload: Body, content_type: &str) -> Result<Content, CheckError> {
+        let (mut hash, mut bytes) = (Context::new(&SHA256), 0);
+        let mut measured = upload
+            .inspect_ok(|chunk| {
+                hash.update(chunk);
+                bytes += chunk.len() as u64;
+            })
+            .boxed();
+        self.writer(Variant::Full, content_type, false).put_stream(&mut measured).await?;
+        drop(measured);
+        let sha256 = HEXLOWER.encode(hash.finish().as_ref());
+        let CreateMedia { bytes: expected_bytes, sha256: expected, .. } = &self.record.declared;
+        if bytes != *expected_bytes {
+            return Err(CheckError::Rejected(Reason::SizeMismatch));
+        }
+        if expected.as_ref().is_some_and(|expected| !expected.eq_ignore_ascii_case(&sha256)) {
+            return Err(CheckError::Rejected(Reason::Sha256Mismatch));
+        }
+        let (attempt, content_type) = (self.name.clone(), content_type.to_owned());
+        Ok(Content { attempt, content_type, bytes, sha256, image: None })
+    }
+
+    async fn rewrite_image(
+        &self,
+        copy: Content,
+        format: ImageFormat,
+    ) -> Result<Content, CheckError> {
+        let shared = &self.file.shared;
+        if copy.bytes > shared.config.image_bytes_max {
+            return Err(CheckError::Rejected(Reason::ImageTooLarge));
+        }
+        let permit = shared.images.clone().acquire_owned().await;
+        let original = object_store::collect_bytes(self.read_copy(), Some(copy.bytes)).await?;
+        let pixels_max = shared.config.image_pixels_max;
+        let decoding = tokio::task::spawn_blocking(move || {
+            // A thread cannot be cancelled, so it keeps the permit past the timeout.
+            let _permit = permit;
+            inspect::image::prepare(&original, format, pixels_max)
+        });
+        let Prepared { full, thumbnail, facts } = match timeout(DECODE_TIMEOUT, decoding).await {
+            Ok(Ok(Ok(prepared))) => prepared,
+            Ok(Ok(Err(PrepareError::TooLarge))) | Err(_) => {
+                return Err(CheckError::Rejected(Reason::ImageTooLarge));
+            }
+            Ok(Ok(Err(PrepareError::Damaged)) | Err(_)) => {
+                self.check_type(OPAQUE)?;
+                return Ok(Content { content_type: OPAQUE.into(), ..copy });
+            }
+        };
+        let (bytes, sha256) = (full.len() as u64, HEXLOWER.encode(digest(&SHA256, &full).as_ref()));
+        self.writer(Variant::Full, &copy.content_type, true).put(full.into()).await?;
+        self.writer(Variant::Thumbnail, &facts.thumbnail_type, true).put(thumbnail.into()).await?;
+        Ok(Content { bytes, sha256, image: Some(facts), ..copy })
+    }
+
+    fn read_copy(&self) -> Body {
+        self.storage.read(vec![self.file.keys.object(&self.name, Variant::Full)])
+    }
+
+    fn writer(&self, variant: Variant, content_type: &str, is_image: bool) -> Writer {
+        let disposition = inspect::disposition(&self.record.declared.name, is_image);
+        self.storage.writer(self.file.keys.object(&self.name, variant), content_type, &disposition)
+    }
+}
+
+/// Ends after the chunk that reaches `bytes`. A presigned URL does not bind the size.
+fn limited(body: Body, mut bytes: u64) -> Body {
+    body.try_take_while(move |chunk| {
+        let is_wanted = bytes > 0;
+        bytes = bytes.saturating_sub(chunk.len() as u64);
+        std::future::ready(Ok(is_wanted))
+    })
+    .boxed()
+}
+
+/// The head of a stream, and the whole stream.
+async fn peek(body: Body) -> Result<(Bytes, Body), Refusal> {
+    let (mut body, mut read) = (body.fuse(), Vec::new());
+    while read.len() < HEAD_BYTES
+        && let Some(chunk) = body.try_next().await?
+    {
+        read.extend_from_slice(&chunk);
+    }
+    let read = Bytes::from(read);
+    Ok((read.slice(..read.len().min(HEAD_BYTES)), stream::iter([Ok(read)]).chain(body).boxed()))
+}

@@ -1,0 +1,46 @@
+//! The bytes that a tenant holds. A file counts from its announcement until its removal.
+//!
+//! The counter has stripes, so that concurrent uploads seldom write the same key.
+
+use wire::ErrorCode;
+use wire::command::Refusal;
+
+use crate::shared::File;
+
+const TABLE: &str = "media/usage";
+
+/// Adds first and checks then: concurrent uploads cannot pass the quota together.
+///
+/// # Errors
+/// `quota_exceeded`; the bytes do not count.
+pub(crate) async fn reserve(file: &File, bytes: u64) -> Result<(), Refusal> {
+    count(file, |used| used.saturating_add(bytes)).await?;
+    let checked = check(file).await;
+    if checked.is_err() {
+        release(file, bytes).await?;
+    }
+    checked
+}
+
+pub(crate) async fn release(file: &File, bytes: u64) -> Result<(), Refusal> {
+    count(file, |used| used.saturating_sub(bytes)).await
+}
+
+async fn check(File { shared, tenant, .. }: &File) -> Result<(), Refusal> {
+    let Some(quota) = shared.config.quotas.get(tenant).copied().or(shared.config.quota_bytes)
+    else {
+        return Ok(());
+    };
+    let stripes = shared.site.table(tenant, TABLE).list::<u64>("").await?;
+    if stripes.iter().map(|(_, used)| used).sum::<u64>() <= quota {
+        return Ok(());
+    }
+    let message = format!("the tenant's files may take {quota} bytes");
+    Err(Refusal::new(ErrorCode::QuotaExceeded, message))
+}
+
+async fn count(file: &File, change: impl Fn(u64) -> u64 + Send + Sync) -> Result<(), Refusal> {
+    let table = file.shared.site.table(&file.tenant, TABLE);
+    let key = format!("{}/{:x}", file.id.region().0, file.id.stripe());
+    table.update(&key, |used: Option<u64>| Ok(Some(change(used.unwrap_or(0))))).await.map(drop)
+}

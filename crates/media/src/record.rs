@@ -1,0 +1,256 @@
+//! What the log knows of one file, and the rules for its parts and its references.
+
+use std::collections::BTreeMap;
+use std::ops::Range;
+
+use serde::{Deserialize, Serialize};
+use wire::client::media::CreateMedia;
+use wire::command::Refusal;
+use wire::ids::is_unprintable;
+use wire::limits::MEDIA_NAME_BYTES;
+use wire::{ConversationId, ErrorCode, UserId};
+
+/// A larger file always gets parts.
+const MULTIPART_BYTES: u64 = 64 << 20;
+const PART_BYTES_DEFAULT: u64 = 8 << 20;
+const PART_BYTES_MIN: u64 = 64 << 10;
+const PARTS_MAX: u64 = 256;
+/// The number of the part that is the whole file. Real parts count from 1.
+pub(crate) const WHOLE: u64 = 0;
+/// Messages and groups that use one file. A reader may cost a query for each.
+const REFERENCES_MAX: usize = 200;
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Record {
+    pub(crate) owner: UserId,
+    /// As the owner announced it. The quota counts its `bytes`.
+    pub(crate) declared: CreateMedia,
+    /// Signs the tickets of this file, so they end with it.
+    pub(crate) key: String,
+    pub(crate) created_ms: u64,
+    pub(crate) state: State,
+    /// By message id; a group's avatar by the group's id.
+    pub(crate) references: BTreeMap<String, Reference>,
+    /// A message with it was deleted. Without references it gets no grace.
+    pub(crate) was_detached: bool,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    Uploading,
+    Scanning,
+    Ready(Content),
+    Rejected(Reason),
+}
+
+/// The checked copy.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct Content {
+    /// Each run of the pipeline writes its own objects, so no run overwrites a checked one.
+    pub(crate) attempt: String,
+    pub(crate) content_type: String,
+    pub(crate) bytes: u64,
+    pub(crate) sha256: String,
+    pub(crate) image: Option<ImageFacts>,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct ImageFacts {
+    pub(crate) width: u32,
+    pub(crate) height: u32,
+    pub(crate) thumbnail_type: String,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reason {
+    SizeMismatch,
+    Sha256Mismatch,
+    TypeDenied,
+    ImageTooLarge,
+    Scanner,
+}
+
+impl Reason {
+    pub(crate) fn code(self) -> &'static str {
+        match self {
+            Self::SizeMismatch => "size_mismatch",
+            Self::Sha256Mismatch => "sha256_mismatch",
+            Self::TypeDenied => "type_denied",
+            Self::ImageTooLarge => "image_too_large",
+            Self::Scanner => "scanner",
+        }
+    }
+}
+
+/// Says where to look for a use of the file. It grants nothing by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Reference {
+    /// A send began, last at `at_ms`. If it was committed, its message follows `after_seq`.
+    Pending {
+        conversation: ConversationId,
+        after_seq: u64,
+        at_ms: u64,
+    },
+    Posted {
+        conversation: ConversationId,
+        seq: u64,
+    },
+    Avatar {
+        conversation: ConversationId,
+    },
+}
+
+impl Record {
+    pub(crate) fn new(owner: UserId, declared: CreateMedia, key: String, now_ms: u64) -> Self {
+        let (state, references) = (State::Uploading, BTreeMap::new());
+        Self { owner, declared, key, created_ms: now_ms, state, references, was_detached: false }
+    }
+
+    pub(crate) fn content(&self) -> Option<&Content> {
+        if let State::Ready(content) = &self.state { Some(content) } else { None }
+    }
+
+    /// The ranges of the file by part number. Empty for a small file.
+    pub(crate) fn parts(&self) -> BTreeMap<u64, Range<u64>> {
+        let CreateMedia { bytes, part_bytes, .. } = self.declared;
+        let default = (bytes > MULTIPART_BYTES).then_some(PART_BYTES_DEFAULT);
+        let Some(size) = part_bytes.or(default) else { return BTreeMap::new() };
+        let size = size.clamp(bytes.div_ceil(PARTS_MAX), bytes);
+        (1..=bytes.div_ceil(size)).map(|n| (n, (n - 1) * size..bytes.min(n * size))).collect()
+    }
+
+    /// The exact size of a part.
+    pub(crate) fn part_bytes(&self, part: u64) -> Option<u64> {
+        if part == WHOLE {
+            return Some(self.declared.bytes);
+        }
+        self.parts().get(&part).map(|range| range.end - range.start)
+    }
+
+    /// The parts that make up the file, given the sizes of those that arrived. None: some are missing.
+    pub(crate) fn sources(&self, arrived: &BTreeMap<u64, u64>) -> Option<Vec<u64>> {
+        let parts = self.parts();
+        let is_there =
+            |(n, range): (&u64, &Range<u64>)| arrived.get(n) == Some(&(range.end - range.start));
+        if !parts.is_empty() && parts.iter().all(is_there) {
+            return Some(parts.into_keys().collect());
+        }
+        arrived.contains_key(&WHOLE).then(|| vec![WHOLE])
+    }
+
+    /// Adds a reference. A retried send never hides the message of its first try.
+    pub(crate) fn refer(&mut self, name: &str, new: Reference) -> Result<(), Refusal> {
+        if let Reference::Pending { at_ms: now_ms, .. } = new
+            && let Some(old) = self.references.get_mut(name)
+        {
+            if let Reference::Pending { at_ms, .. } = old {
+                *at_ms = now_ms;
+            }
+            return Ok(());
+        }
+        if self.references.len() >= REFERENCES_MAX && !self.references.contains_key(name) {
+            let message =
+                format!("a file is posted at most {REFERENCES_MAX} times; upload it again");
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+        }
+        self.references.insert(name.to_owned(), new);
+        Ok(())
+    }
+
+    /// Whether a committed message carries it.
+    pub(crate) fn is_posted(&self) -> bool {
+        self.references.values().any(|reference| matches!(reference, Reference::Posted { .. }))
+    }
+
+    /// Whether it may go, unless it is its owner's avatar.
+    pub(crate) fn is_orphan(&self, cutoff_ms: u64) -> bool {
+        self.references.is_empty() && (self.was_detached || self.created_ms <= cutoff_ms)
+    }
+}
+
+pub(crate) fn check_declared(declared: &CreateMedia, bytes_max: u64) -> Result<(), Refusal> {
+    let CreateMedia { name, content_type, bytes, sha256, part_bytes } = declared;
+    let bad = |message: &str| Err(Refusal::new(ErrorCode::BadRequest, message));
+    let is_digest = |hex: &String| hex.len() == 64 && hex.bytes().all(|c| c.is_ascii_hexdigit());
+    if !(1..=MEDIA_NAME_BYTES).contains(&name.len()) || name.chars().any(is_unprintable) {
+        return bad("name: 1..255 bytes, without control characters");
+    }
+    if content_type.len() > MEDIA_NAME_BYTES {
+        return bad("content_type: at most 255 bytes");
+    }
+    if !sha256.as_ref().is_none_or(is_digest) {
+        return bad("sha256: 64 hex digits");
+    }
+    if part_bytes.is_some_and(|size| size < PART_BYTES_MIN) {
+        return bad("part_bytes: at least 65536");
+    }
+    if *bytes == 0 {
+        return bad("bytes: at least 1");
+    }
+    if *bytes > bytes_max {
+        return Err(Refusal::new(ErrorCode::TooLarge, format!("bytes: at most {bytes_max}")));
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record(bytes: u64, part_bytes: Option<u64>) -> Record {
+        let declared = CreateMedia { bytes, part_bytes, ..CreateMedia::default() };
+        Record::new(UserId::new("ann").unwrap(), declared, String::new(), 1_000)
+    }
+
+    fn conversation() -> ConversationId {
+        "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6".parse().unwrap()
+    }
+
+    fn pending(after_seq: u64, at_ms: u64) -> Reference {
+        Reference::Pending { conversation: conversation(), after_seq, at_ms }
+    }
+
+    #[test]
+    fn parts_start_past_64_mib_and_cover_the_file() {
+        assert!(record(MULTIPART_BYTES, None).parts().is_empty());
+        for (bytes, asked, count) in
+            [(MULTIPART_BYTES + 1, None, 9), (1 << 30, Some(1 << 16), 256), (1, Some(u64::MAX), 1)]
+        {
+            let parts = record(bytes, asked).parts();
+            let end = parts.values().try_fold(0, |at, part| (part.start == at).then_some(part.end));
+            assert_eq!((parts.len(), end), (count, Some(bytes)));
+        }
+    }
+
+    #[test]
+    fn a_short_part_counts_as_missing() {
+        let record = record(150, Some(100));
+        assert_eq!(record.sources(&[(1, 100), (2, 49)].into()), None);
+        assert_eq!(record.sources(&[(1, 100), (2, 50)].into()), Some(vec![1, 2]));
+        assert_eq!(record.sources(&[(WHOLE, 150), (1, 100)].into()), Some(vec![WHOLE]));
+    }
+
+    #[test]
+    fn a_retried_send_never_hides_its_first_try() {
+        let mut record = record(1, None);
+        record.refer("m", pending(4, 10)).unwrap();
+        record.refer("m", pending(9, 20)).unwrap();
+        assert_eq!(record.references["m"], pending(4, 20));
+        record.refer("m", Reference::Posted { conversation: conversation(), seq: 5 }).unwrap();
+        record.refer("m", pending(9, 30)).unwrap();
+        assert!(record.is_posted());
+    }
+
+    #[test]
+    fn an_orphan_has_no_reference_and_no_grace_left() {
+        let mut record = record(1, None);
+        assert!(!record.is_orphan(999) && record.is_orphan(1_000));
+        record.was_detached = true;
+        assert!(record.is_orphan(0));
+        record.refer("m", pending(0, 0)).unwrap();
+        assert!(!record.is_orphan(u64::MAX));
+    }
+}

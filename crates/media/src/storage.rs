@@ -1,0 +1,205 @@
+//! Objects in a bucket or in the region's folder.
+//!
+//! | key | holds |
+//! |---|---|
+//! | `in/TENANT/ID/PART` | what the client sent; never served |
+//! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; never changed once ready |
+//! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers: the sweeper's work |
+
+pub(crate) mod bucket;
+mod writer;
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::local::LocalFileSystem;
+use object_store::path::Path;
+use object_store::signer::Signer;
+use object_store::{
+    Attribute, Attributes, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload,
+};
+use service::Body;
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId};
+
+use crate::id::MediaId;
+use crate::shared::not_found;
+use crate::ticket::Variant;
+
+pub(crate) use writer::Writer;
+
+pub(crate) const SCAN_MARKERS: &str = "scan";
+pub(crate) const DUE_MARKERS: &str = "due";
+
+/// The keys of one file.
+#[derive(Clone)]
+pub(crate) struct Keys {
+    pub(crate) incoming: Path,
+    pub(crate) attempts: Path,
+    /// There while its check is unfinished.
+    pub(crate) scan_marker: Path,
+    /// There while it may become an orphan.
+    pub(crate) due_marker: Path,
+}
+
+impl Keys {
+    pub(crate) fn new(tenant: &TenantId, id: MediaId) -> Self {
+        let key = |area| Path::from_iter([area, tenant.as_str(), id.to_string().as_str()]);
+        Self {
+            incoming: key("in"),
+            attempts: key("m"),
+            scan_marker: key(SCAN_MARKERS),
+            due_marker: key(DUE_MARKERS),
+        }
+    }
+
+    pub(crate) fn part(&self, part: u64) -> Path {
+        self.incoming.clone().join(part.to_string())
+    }
+
+    pub(crate) fn attempt(&self, attempt: &str) -> Path {
+        self.attempts.clone().join(attempt)
+    }
+
+    pub(crate) fn object(&self, attempt: &str, variant: Variant) -> Path {
+        self.attempt(attempt).join(match variant {
+            Variant::Full => "full",
+            Variant::Thumbnail => "thumbnail",
+        })
+    }
+}
+
+pub(crate) struct Storage {
+    pub(crate) objects: Arc<dyn ObjectStore>,
+    pub(crate) backend: Backend,
+}
+
+pub(crate) enum Backend {
+    Folder(PathBuf),
+    Bucket {
+        signer: Arc<dyn Signer>,
+        /// The provider demands them of a presigned PUT.
+        put_headers: &'static [(&'static str, &'static str)],
+    },
+}
+
+impl Storage {
+    pub(crate) async fn folder(root: PathBuf) -> Result<Self, Refusal> {
+        tokio::fs::create_dir_all(&root).await.map_err(|error| unavailable(&error))?;
+        let objects = LocalFileSystem::new_with_prefix(&root).map_err(failed)?.with_fsync(true);
+        Ok(Self { objects: Arc::new(objects), backend: Backend::Folder(root) })
+    }
+
+    /// A bucket serves the object with these two headers. A folder keeps none.
+    pub(crate) fn writer(&self, key: Path, content_type: &str, disposition: &str) -> Writer {
+        let mut attributes = Attributes::new();
+        if let Backend::Bucket { .. } = self.backend {
+            attributes.insert(Attribute::ContentType, content_type.to_owned().into());
+            attributes.insert(Attribute::ContentDisposition, disposition.to_owned().into());
+        }
+        Writer::new(self.objects.clone(), key, attributes)
+    }
+
+    /// The objects, one after the other.
+    pub(crate) fn read(&self, keys: Vec<Path>) -> Body {
+        let objects = self.objects.clone();
+        let open = move |key: Path| {
+            let objects = objects.clone();
+            async move { objects.get(&key).await.map(stream).map_err(failed) }
+        };
+        futures_util::stream::iter(keys).then(open).try_flatten().boxed()
+    }
+
+    /// The sizes of the parts that have arrived, by number.
+    pub(crate) async fn arrived(&self, keys: &Keys) -> Result<BTreeMap<u64, u64>, Refusal> {
+        let size = |part: &ObjectMeta| Some((part.location.filename()?.parse().ok()?, part.size));
+        Ok(self.list(&keys.incoming).await?.iter().filter_map(size).collect())
+    }
+
+    async fn list(&self, prefix: &Path) -> Result<Vec<ObjectMeta>, Refusal> {
+        self.objects.list(Some(prefix)).try_collect().await.map_err(failed)
+    }
+
+    /// Writes a marker, or renews its time.
+    pub(crate) async fn mark(&self, marker: &Path) -> Result<(), Refusal> {
+        self.objects.put(marker, PutPayload::new()).await.map(drop).map_err(failed)
+    }
+
+    pub(crate) async fn delete(&self, key: &Path) -> Result<(), Refusal> {
+        match self.objects.delete(key).await {
+            Ok(()) | Err(object_store::Error::NotFound { .. }) => Ok(()),
+            Err(error) => Err(failed(error)),
+        }
+    }
+
+    pub(crate) async fn delete_under(&self, prefix: &Path) -> Result<(), Refusal> {
+        if let Backend::Folder(root) = &self.backend {
+            // A listing hides the staging files that a crash leaves.
+            return match tokio::fs::remove_dir_all(root.join(prefix.as_ref())).await {
+                Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
+                    Err(unavailable(&error))
+                }
+                Ok(()) | Err(_) => Ok(()),
+            };
+        }
+        // Servers on a file system list folders too. Their files must go first.
+        for object in self.list(prefix).await?.into_iter().rev() {
+            self.delete(&object.location).await?;
+        }
+        Ok(())
+    }
+
+    /// Deletes what other runs of the pipeline left.
+    pub(crate) async fn keep_only(&self, keys: &Keys, attempt: &str) -> Result<(), Refusal> {
+        let listed =
+            self.objects.list_with_delimiter(Some(&keys.attempts)).await.map_err(failed)?;
+        for prefix in listed.common_prefixes {
+            if prefix != keys.attempt(attempt) {
+                self.delete_under(&prefix).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The bytes of an object. The library reads a local file 8 KiB at a time, each in a blocking task.
+pub(crate) fn stream(object: object_store::GetResult) -> Body {
+    use tokio::io::{AsyncReadExt as _, AsyncSeekExt as _};
+    const CHUNK_BYTES: u64 = 256 << 10;
+
+    let object_store::GetResultPayload::File(file, _) = object.payload else {
+        return object.into_stream().map_err(failed).boxed();
+    };
+    let std::ops::Range { start, end } = object.range;
+    let next = move |(mut file, at): (tokio::fs::File, u64)| async move {
+        if at == start {
+            file.seek(std::io::SeekFrom::Start(start)).await?;
+        }
+        let size = CHUNK_BYTES.min(end - at);
+        let mut chunk = vec![0; size as usize];
+        file.read_exact(&mut chunk).await?;
+        std::io::Result::Ok((size > 0).then(|| (bytes::Bytes::from(chunk), (file, at + size))))
+    };
+    let chunks = futures_util::stream::try_unfold((tokio::fs::File::from_std(file), start), next);
+    chunks.map_err(|error| unavailable(&error)).boxed()
+}
+
+pub(crate) fn failed(error: object_store::Error) -> Refusal {
+    if let object_store::Error::NotFound { .. } = error {
+        return not_found();
+    }
+    // The outer errors quote the URL.
+    let mut cause: &dyn std::error::Error = &error;
+    while let Some(source) = cause.source() {
+        cause = source;
+    }
+    unavailable(cause)
+}
+
+fn unavailable(error: &dyn std::error::Error) -> Refusal {
+    tracing::warn!(%error, "media storage failed, refusing for now");
+    metrics::counter!("hearth_media_storage_errors_total").increment(1);
+    Refusal::new(ErrorCode::HomeUnavailable, "the media storage is unavailable; try again")
+}

@@ -1,0 +1,113 @@
+//! S3, GCS and Azure. Every request leaves through the egress, under the rules of the bucket's zone.
+
+use std::collections::HashMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use http_body_util::BodyExt as _;
+use object_store::aws::AmazonS3Builder;
+use object_store::azure::MicrosoftAzureBuilder;
+use object_store::client::{
+    HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse,
+    HttpResponseBody, HttpService,
+};
+use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::{ClientOptions, RetryConfig};
+use service::{Chosen, Egress, EgressError, Site};
+use wire::{RegionId, ZoneId};
+
+use super::{Backend, Storage};
+use crate::config::BucketConfig;
+
+/// Until the head of the response.
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
+
+type OpenError = Box<dyn std::error::Error>;
+
+/// The buckets of the zones that this node is in.
+pub(crate) fn open_all(
+    site: &Site,
+    configs: &[BucketConfig],
+) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
+    let mut buckets = HashMap::new();
+    for config in configs {
+        let named =
+            site.world.zone_by_name(&config.zone).zip(site.world.region_by_name(&config.region));
+        let Some((zone, region)) = named.filter(|(zone, region)| zone.regions.contains(&region.id))
+        else {
+            return Err(format!("{config:?}: the world has no such region in such a zone"));
+        };
+        if !zone.regions.contains(&site.node.region) {
+            continue;
+        }
+        let connector = Connector { egress: site.egress.clone(), zone: zone.id };
+        let storage = open(config, connector).map_err(|error| format!("{config:?}: {error}"))?;
+        if buckets.insert((zone.id, region.id), storage).is_some() {
+            return Err(format!("{config:?} is named twice"));
+        }
+    }
+    Ok(buckets)
+}
+
+fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage, OpenError> {
+    // The builders have the same methods and no common trait.
+    macro_rules! build {
+        ($builder:ty, $put_headers:expr) => {{
+            let retry = RetryConfig { max_retries: 3, ..RetryConfig::default() };
+            let mut builder = <$builder>::from_env().with_url(&config.url).with_retry(retry);
+            for (key, value) in &config.options {
+                builder = builder.with_config(key.parse()?, value);
+            }
+            let store = Arc::new(builder.with_http_connector(connector).build()?);
+            let backend = Backend::Bucket { signer: store.clone(), put_headers: $put_headers };
+            Ok(Storage { objects: store, backend })
+        }};
+    }
+    match config.url.split_once("://") {
+        Some(("s3", _)) => build!(AmazonS3Builder, &[]),
+        Some(("gs", _)) => build!(GoogleCloudStorageBuilder, &[]),
+        Some(("az", _)) => build!(MicrosoftAzureBuilder, &[("x-ms-blob-type", "BlockBlob")]),
+        _ => Err("url starts with s3://, gs:// or az://".into()),
+    }
+}
+
+#[derive(Clone)]
+struct Connector {
+    egress: Egress,
+    zone: ZoneId,
+}
+
+impl fmt::Debug for Connector {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "egress of {:?}", self.zone)
+    }
+}
+
+impl HttpConnector for Connector {
+    fn connect(&self, _: &ClientOptions) -> object_store::Result<HttpClient> {
+        Ok(HttpClient::new(self.clone()))
+    }
+}
+
+#[async_trait]
+impl HttpService for Connector {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let (head, body) = request.into_parts();
+        let request = http::Request::from_parts(head, body.collect().await?.to_bytes());
+        let sent = self.egress.stream(self.zone, Chosen::ByOperator, request);
+        let response = tokio::time::timeout(REQUEST_TIMEOUT, sent)
+            .await
+            .map_err(|elapsed| HttpError::new(HttpErrorKind::Timeout, elapsed))?
+            .map_err(|error| match error {
+                EgressError::Refused(refusal) => HttpError::new(HttpErrorKind::Unknown, refusal),
+                // The library retries this kind.
+                EgressError::Failed(why) => {
+                    HttpError::new_boxed(HttpErrorKind::Request, why.into())
+                }
+            })?;
+        let interrupted = |error| HttpError::new(HttpErrorKind::Interrupted, error);
+        Ok(response.map(|body| HttpResponseBody::new(body.map_err(interrupted))))
+    }
+}

@@ -1,0 +1,75 @@
+//! Writes a stream as one object, with bounded memory. The object appears whole or not at all.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures_util::{Stream, TryStreamExt as _};
+use object_store::path::Path;
+use object_store::{Attributes, MultipartUpload, ObjectStore};
+use wire::command::Refusal;
+
+use super::failed;
+
+/// The smallest part that S3 takes. Some providers want all parts but the last equal in size.
+const PART_BYTES: usize = 5 << 20;
+
+pub(crate) struct Writer {
+    objects: Arc<dyn ObjectStore>,
+    key: Path,
+    attributes: Attributes,
+    /// Begun when the first part is full.
+    upload: Option<Box<dyn MultipartUpload>>,
+}
+
+impl Writer {
+    pub(super) fn new(objects: Arc<dyn ObjectStore>, key: Path, attributes: Attributes) -> Self {
+        Self { objects, key, attributes, upload: None }
+    }
+
+    pub(crate) async fn put(&mut self, bytes: Bytes) -> Result<(), Refusal> {
+        let options = self.attributes.clone().into();
+        self.objects.put_opts(&self.key, bytes.into(), options).await.map(drop).map_err(failed)
+    }
+
+    /// # Errors
+    /// The stream's or the storage's. No object was written.
+    pub(crate) async fn put_stream(
+        mut self,
+        chunks: &mut (dyn Stream<Item = Result<Bytes, Refusal>> + Send + Unpin),
+    ) -> Result<(), Refusal> {
+        let written = self.write(chunks).await;
+        if let (Err(_), Some(upload)) = (&written, &mut self.upload) {
+            // The bucket's lifecycle rule removes the parts if this fails too.
+            let _ = upload.abort().await;
+        }
+        written
+    }
+
+    async fn write(
+        &mut self,
+        chunks: &mut (dyn Stream<Item = Result<Bytes, Refusal>> + Send + Unpin),
+    ) -> Result<(), Refusal> {
+        let mut buffer = Vec::new();
+        while let Some(chunk) = chunks.try_next().await? {
+            buffer.extend_from_slice(&chunk);
+            while buffer.len() > PART_BYTES {
+                let rest = buffer.split_off(PART_BYTES);
+                self.put_part(std::mem::replace(&mut buffer, rest)).await?;
+            }
+        }
+        let Some(upload) = &mut self.upload else { return self.put(buffer.into()).await };
+        upload.put_part(buffer.into()).await.map_err(failed)?;
+        upload.complete().await.map(drop).map_err(failed)
+    }
+
+    async fn put_part(&mut self, part: Vec<u8>) -> Result<(), Refusal> {
+        let upload = match self.upload.take() {
+            Some(upload) => upload,
+            None => {
+                let options = self.attributes.clone().into();
+                self.objects.put_multipart_opts(&self.key, options).await.map_err(failed)?
+            }
+        };
+        self.upload.insert(upload).put_part(part.into()).await.map_err(failed)
+    }
+}

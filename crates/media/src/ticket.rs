@@ -1,0 +1,88 @@
+//! The signed part of a URL under `/v1/blobs`: one action on one file, until one time.
+
+use data_encoding::BASE64URL_NOPAD;
+use ring::hmac;
+
+use crate::id::MediaId;
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Action {
+    /// Of this part.
+    Write(u64),
+    Read(Variant),
+}
+
+/// The objects of a ready file.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum Variant {
+    Full,
+    Thumbnail,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) struct Ticket {
+    pub(crate) id: MediaId,
+    pub(crate) action: Action,
+    pub(crate) expires_at_ms: u64,
+}
+
+impl Ticket {
+    /// `ID-ACTION-EXPIRY-SIGNATURE`
+    pub(crate) fn sign(&self, key: &str) -> String {
+        let claims = self.claims();
+        let signature = hmac::sign(&hmac_key(key), claims.as_bytes());
+        format!("{claims}-{}", BASE64URL_NOPAD.encode(signature.as_ref()))
+    }
+
+    /// The claims and the signature, which is not verified yet.
+    pub(crate) fn parse(text: &str) -> Option<(Self, Vec<u8>)> {
+        let mut fields = text.splitn(4, '-');
+        let id = MediaId::parse(fields.next()?)?;
+        let action = match fields.next()? {
+            "full" => Action::Read(Variant::Full),
+            "thumbnail" => Action::Read(Variant::Thumbnail),
+            part => Action::Write(part.parse().ok()?),
+        };
+        let expires_at_ms = fields.next()?.parse().ok()?;
+        let signature = BASE64URL_NOPAD.decode(fields.next()?.as_bytes()).ok()?;
+        Some((Self { id, action, expires_at_ms }, signature))
+    }
+
+    pub(crate) fn is_valid(&self, signature: &[u8], key: &str, now_ms: u64) -> bool {
+        now_ms < self.expires_at_ms
+            && hmac::verify(&hmac_key(key), self.claims().as_bytes(), signature).is_ok()
+    }
+
+    fn claims(&self) -> String {
+        let action = match self.action {
+            Action::Write(part) => part.to_string(),
+            Action::Read(Variant::Full) => "full".into(),
+            Action::Read(Variant::Thumbnail) => "thumbnail".into(),
+        };
+        format!("{}-{action}-{}", self.id, self.expires_at_ms)
+    }
+}
+
+fn hmac_key(key: &str) -> hmac::Key {
+    hmac::Key::new(hmac::HMAC_SHA256, key.as_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_ticket_binds_file_action_time_and_key() {
+        let id = MediaId::new(wire::RegionId(1), 0, 0);
+        let text = Ticket { id, action: Action::Write(7), expires_at_ms: 500 }.sign("key");
+        let passes = |text: &str, key, now_ms| {
+            let (ticket, signature) = Ticket::parse(text).unwrap();
+            ticket.is_valid(&signature, key, now_ms)
+        };
+        assert!(passes(&text, "key", 499));
+        assert!(!passes(&text, "key", 500) && !passes(&text, "other", 0));
+        for (from, to) in [("-7-", "-8-"), ("-7-", "-full-"), ("-500-", "-501-"), ("0-7", "1-7")] {
+            assert!(!passes(&text.replacen(from, to, 1), "key", 0), "{to}");
+        }
+    }
+}

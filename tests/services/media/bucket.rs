@@ -1,0 +1,97 @@
+//! A real S3 server and a real clamd.
+
+use hearth_stories::media::servers::{Server, VIRUS};
+use hearth_stories::media::{declared, fetch, filler};
+use hearth_stories::mesh::Mesh;
+
+use super::*;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_bucket_serves_only_checked_files_of_its_own_zone() {
+    let (Some(s3), Some(clamd)) = tokio::join!(Server::s3(&["pinned", "open"]), Server::clamd())
+    else {
+        return;
+    };
+    let services = [
+        "[egress.zones]\neu = ['127.0.0.1']\nglobal = ['127.0.0.1']\n".to_owned(),
+        format!(
+            "[media]\nscanner = {{ kind = 'clamd', host = '127.0.0.1', port = {} }}\n",
+            clamd.port
+        ),
+        s3.bucket_config("eu", EU, "pinned"),
+        s3.bucket_config("global", EU, "open"),
+        s3.bucket_config("global", US, "open").replace("127.0.0.1", "localhost"),
+    ];
+    let mesh = Mesh::with_services(&services.concat());
+    let ann = User::new(&mesh, EU, "demo-eu", "ann");
+    presigned_urls_do_one_thing(&s3, &ann).await;
+    a_bad_file_is_never_served(&s3, &ann).await;
+    each_zone_keeps_to_its_hosts_and_buckets(&mesh, &s3, &ann).await;
+
+    let content = filler((64 << 20) + 1);
+    let (large, upload) = ann.announce("", declared(content.len())).await;
+    cut_in_half(&upload, &content).await;
+    resume(&ann, &large, &content).await;
+
+    drop(clamd);
+    let id = ann.put(b"nobody scans this").await;
+    let media = ann.must("POST", &format!("/v1/media/{id}/complete"), Value::Null).await;
+    assert_eq!((&media["state"], media.get("url")), (&json!("scanning"), None));
+}
+
+async fn presigned_urls_do_one_thing(s3: &Server, ann: &User) {
+    let id = ann.upload(&photo()).await;
+    let (url, full) = (&ann.show(&id).await.body["url"], ann.download(&id).await);
+    let text = url.as_str().unwrap();
+    assert!(text.starts_with(&format!("http://127.0.0.1:{}/pinned/", s3.port)));
+    assert!(full.body().starts_with(&[0xff, 0xd8]) && !contains(full.body(), PLACE));
+    let proxied = &ann.show(&format!("{id}?proxy=true")).await.body["url"];
+    assert!(proxied.as_str().unwrap().starts_with(&ann.edge));
+    for url in [url, proxied] {
+        let range = fetch("GET", url, &[("range", "bytes=2-9")], b"").await;
+        assert_eq!((range.status().as_u16(), &range.body()[..]), (206, &full.body()[2..10]));
+    }
+    assert_eq!(fetch("PUT", url, &[], b"x").await.status(), 403);
+    assert_eq!(
+        fetch("GET", &json!(text.replace("/full?", "/thumbnail?")), &[], b"").await.status(),
+        403
+    );
+    until_erased(&s3.bucket_dir("pinned"), PLACE).await;
+}
+
+async fn a_bad_file_is_never_served(s3: &Server, ann: &User) {
+    let infected = [&filler(300_000), VIRUS].concat();
+    let (id, upload) = ann.announce("?proxy=true", declared(infected.len())).await;
+    put(&upload["url"], &infected).await;
+    assert!(holds(&s3.bucket_dir("pinned"), VIRUS));
+    is_rejected(ann, &id, "scanner").await;
+    until_erased(&s3.bucket_dir("pinned"), VIRUS).await;
+
+    // A presigned URL binds no size, and outlives the check.
+    let (id, upload) = ann.announce("", declared(5)).await;
+    put(&upload["url"], b"more than five").await;
+    is_rejected(ann, &id, "size_mismatch").await;
+    let harmless = filler(VIRUS.len());
+    let (id, upload) = ann.announce("", declared(harmless.len())).await;
+    put(&upload["url"], &harmless).await;
+    ann.complete(&id).await;
+    put(&upload["url"], VIRUS).await;
+    ann.complete(&id).await;
+    assert_eq!(ann.download(&id).await.body(), &harmless);
+}
+
+async fn each_zone_keeps_to_its_hosts_and_buckets(mesh: &Mesh, s3: &Server, ann: &User) {
+    let (secret, open) = (b"Kronjuwelen-im-Eimer-b61f", b"open-to-the-world-03aa");
+    let id = ann.upload(secret).await;
+    let open_id = User::new(mesh, EU, "demo", "ann").upload(open).await;
+    let dirs = [s3.bucket_dir("pinned"), s3.bucket_dir("open"), mesh.dir().to_owned()];
+    assert_eq!(dirs.each_ref().map(|dir| holds(dir, secret)), [true, false, false]);
+    assert_eq!(dirs.each_ref().map(|dir| holds(dir, open)), [false, true, false]);
+    let abroad = User::new(mesh, US, "demo", "ann");
+    assert_eq!(abroad.download(&open_id).await.body(), &open[..]);
+    // The zone's list lacks the host of this region's bucket.
+    assert_eq!(abroad.ask("POST", "/v1/media", declared(5)).await.code(), "residency_denied");
+
+    delete(ann, &posted(ann, &group(ann, &[]).await, &id).await).await;
+    until_erased(&dirs[0], secret).await;
+}

@@ -1,0 +1,112 @@
+//! SIGKILL in the middle of an upload and of a scan; quotas; the sweeper. The scanner speaks HTTP.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+use hearth_stories::media::servers::VIRUS;
+use hearth_stories::media::{declared, filler};
+use hearth_stories::mesh::Mesh;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, BufReader};
+
+use super::*;
+
+const QUOTA_BYTES: usize = 8_000_000;
+
+#[tokio::test(flavor = "multi_thread")]
+async fn uploads_and_scans_survive_sigkill_and_only_orphans_are_swept() {
+    let (scanner, is_up) = scanner().await;
+    let services = tempfile::NamedTempFile::new().unwrap();
+    let configure = |orphan_ttl_s: u32| {
+        let text = format!(
+            "[media]\norphan_ttl_s = {orphan_ttl_s}\nsweep_interval_s = 1\n\
+             denied_types = ['application/pdf']\nquotas = {{ demo-eu = {QUOTA_BYTES} }}\n\
+             scanner = {{ kind = 'http', url = '{scanner}' }}\n"
+        );
+        fs::write(services.path(), text).unwrap();
+    };
+    configure(86_400);
+    let mut mesh =
+        Mesh::for_load_with("three-regions", &["--services", services.path().to_str().unwrap()]);
+    let users = |mesh: &Mesh| ["ann", "bob"].map(|name| User::new(mesh, EU, "demo-eu", name));
+    let [ann, _] = users(&mesh);
+    let album = group(&ann, &["bob"]).await;
+
+    let content = filler(6_000_000);
+    let mut in_parts = declared(content.len());
+    in_parts["part_bytes"] = json!(1 << 20);
+    let (large, upload) = ann.announce("", in_parts.clone()).await;
+    assert_eq!(ann.ask("POST", "/v1/media", in_parts.clone()).await.code(), "quota_exceeded");
+    User::new(&mesh, EU, "demo", "ann").announce("", declared(2 * QUOTA_BYTES)).await;
+    cut_in_half(&upload, &content).await;
+    let waiting = ann.put(b"waits for the scanner").await;
+    let media = ann.must("POST", &format!("/v1/media/{waiting}/complete"), Value::Null).await;
+    assert_eq!((&media["state"], media.get("url")), (&json!("scanning"), None));
+    assert_eq!(post(&ann, &album, &waiting).await.status, 400);
+
+    mesh.kill_9();
+    is_up.store(true, Ordering::Relaxed);
+    mesh.start();
+    let [ann, bob] = users(&mesh);
+    resume(&ann, &large, &content).await;
+    eventually("the sweeper repeats the scan", || async {
+        (ann.show(&waiting).await.body["state"] == "ready").then_some(())
+    })
+    .await;
+    is_rejected(&ann, &ann.put(VIRUS).await, "scanner").await;
+    is_rejected(&ann, &ann.put(b"%PDF-1.7 denied").await, "type_denied").await;
+
+    posted(&ann, &album, &waiting).await;
+    let (face, logo) = (ann.upload(b"a face").await, ann.upload(b"a logo").await);
+    ann.must("PATCH", "/v1/users/me", json!({"avatar_media_id": face})).await;
+    ann.must("PATCH", &format!("/v1/groups/{album}"), json!({"avatar_media_id": logo})).await;
+    until_status(&bob, &logo, 200).await;
+    let orphans =
+        [ann.upload(b"orphan-70c2, ready").await, ann.put(b"orphan-70c2, open").await, large];
+    assert!(holds(mesh.dir(), b"orphan-70c2"));
+
+    // The grace shrinks only now, so no step above races the sweeper.
+    mesh.kill_9();
+    configure(1);
+    mesh.start();
+    let [ann, bob] = users(&mesh);
+    for orphan in &orphans {
+        until_status(&ann, orphan, 404).await;
+    }
+    until_erased(mesh.dir(), b"orphan-70c2").await;
+    eventually("the quota is free again", || async {
+        (ann.ask("POST", "/v1/media", in_parts.clone()).await.status == 201).then_some(())
+    })
+    .await;
+    bob.download(&face).await;
+    ann.must("PATCH", "/v1/users/me", json!({"avatar_media_id": ""})).await;
+    until_status(&ann, &face, 404).await;
+    bob.download(&logo).await;
+    bob.download(&waiting).await;
+}
+
+/// Its URL, and a switch. While the switch is off it answers 503.
+#[allow(clippy::disallowed_types, reason = "a real socket outside the product")]
+async fn scanner() -> (String, Arc<AtomicBool>) {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/scan", listener.local_addr().unwrap());
+    let is_up = Arc::new(AtomicBool::new(false));
+    let switch = is_up.clone();
+    tokio::spawn(async move {
+        while let Ok((stream, _)) = listener.accept().await {
+            let status = if is_up.load(Ordering::Relaxed) { 200 } else { 503 };
+            tokio::spawn(async move {
+                let (mut lines, mut body) = (BufReader::new(stream).lines(), Vec::new());
+                while let Some(line) = lines.next_line().await?.filter(|line| !line.is_empty()) {
+                    if let Some(length) = line.strip_prefix("content-length: ") {
+                        body = vec![0; length.parse().unwrap()];
+                    }
+                }
+                lines.get_mut().read_exact(&mut body).await?;
+                let verdict = json!({"clean": body != VIRUS});
+                let response = format!("HTTP/1.1 {status} \r\nconnection: close\r\n\r\n{verdict}");
+                lines.get_mut().write_all(response.as_bytes()).await
+            });
+        }
+    });
+    (url, switch)
+}

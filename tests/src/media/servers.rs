@@ -1,0 +1,146 @@
+//! Real servers for the media stories: S3Proxy, which checks signatures, and clamd.
+
+#![allow(clippy::disallowed_types, reason = "the processes are real, and so are their ports")]
+
+use std::fs;
+use std::net::{TcpListener, TcpStream};
+use std::path::{Path, PathBuf};
+use std::process::{Child, Command, Stdio};
+
+use tempfile::TempDir;
+use test_cluster::{Reaper, skip};
+
+use crate::{HANG_TIMEOUT, eventually_within};
+
+const S3PROXY_VERSION: &str = "2.6.0";
+/// The only signature that the scanner knows. It is harmless, so no other scanner minds this file.
+pub const VIRUS: &[u8] = b"hearth-story-virus-5d1c";
+
+/// Killed when dropped.
+pub struct Server {
+    pub port: u16,
+    dir: TempDir,
+    process: Child,
+    reaper: Reaper,
+}
+
+impl Server {
+    /// S3 with these buckets. None: this machine cannot run it.
+    pub async fn s3(buckets: &[&str]) -> Option<Self> {
+        let jar = s3proxy_jar()?;
+        let command = |dir: &Path, port| {
+            for bucket in buckets {
+                fs::create_dir_all(dir.join("data").join(bucket)).unwrap();
+            }
+            let properties = format!(
+                "s3proxy.endpoint=http://127.0.0.1:{port}\ns3proxy.authorization=aws-v4\n\
+                 s3proxy.identity=story\ns3proxy.credential=story-secret\n\
+                 jclouds.provider=filesystem\njclouds.filesystem.basedir={}/data\n",
+                dir.display()
+            );
+            fs::write(dir.join("properties"), properties).unwrap();
+            let mut java = Command::new("java");
+            java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-Xmx512m", "-jar"]);
+            java.arg(&jar).arg("--properties").arg(dir.join("properties"));
+            java
+        };
+        Some(Self::start(command).await)
+    }
+
+    /// It finds [`VIRUS`]. None: this machine cannot run it.
+    pub async fn clamd() -> Option<Self> {
+        let program = ["clamd", "/usr/sbin/clamd"].into_iter().find(|program| exists(program));
+        let Some(program) = program else {
+            skip("tests with a real virus scanner: install clamd (Debian: clamav-daemon)");
+            return None;
+        };
+        let command = |dir: &Path, port| {
+            let hex: String = VIRUS.iter().map(|byte| format!("{byte:02x}")).collect();
+            fs::write(dir.join("story.ndb"), format!("Story.Virus:0:*:{hex}\n")).unwrap();
+            let config = format!(
+                "Foreground yes\nTCPAddr 127.0.0.1\nTCPSocket {port}\nStreamMaxLength 100M\n\
+                 DatabaseDirectory {0}\nTemporaryDirectory {0}\n",
+                dir.display()
+            );
+            fs::write(dir.join("clamd.conf"), config).unwrap();
+            let mut clamd = Command::new(program);
+            clamd.arg("--config-file").arg(dir.join("clamd.conf"));
+            clamd
+        };
+        Some(Self::start(command).await)
+    }
+
+    async fn start(command: impl Fn(&Path, u16) -> Command) -> Self {
+        // Below the ephemeral ports, so no connection takes it while the server starts.
+        let mut ports = std::iter::repeat_with(|| rand::random_range(12_000..15_000));
+        let port = ports.find(|port| TcpListener::bind(("127.0.0.1", *port)).is_ok()).unwrap();
+        let (dir, reaper) = (tempfile::tempdir().unwrap(), Reaper::start());
+        let log = dir.path().join("log");
+        let output = fs::File::create(&log).unwrap();
+        let mut command = command(dir.path(), port);
+        command.stdin(Stdio::null()).stdout(output.try_clone().unwrap()).stderr(output);
+        let mut server = Self { port, dir, process: command.spawn().unwrap(), reaper };
+        server.reaper.process(server.process.id());
+        eventually_within(3 * HANG_TIMEOUT, "the server listens", || {
+            assert!(server.process.try_wait().unwrap().is_none(), "{:?}", fs::read_to_string(&log));
+            std::future::ready(TcpStream::connect(("127.0.0.1", port)).ok())
+        })
+        .await;
+        server
+    }
+
+    /// Where S3 keeps the objects of a bucket.
+    #[must_use]
+    pub fn bucket_dir(&self, bucket: &str) -> PathBuf {
+        self.dir.path().join("data").join(bucket)
+    }
+
+    /// The entry of `services.toml` for a bucket.
+    #[must_use]
+    pub fn bucket_config(&self, zone: &str, region: &str, bucket: &str) -> String {
+        format!(
+            "[[media.bucket]]\nzone = '{zone}'\nregion = '{region}'\nurl = 's3://{bucket}'\n\
+             [media.bucket.options]\nendpoint = 'http://127.0.0.1:{}'\nregion = 'us-east-1'\n\
+             access_key_id = 'story'\nsecret_access_key = 'story-secret'\n\
+             disable_bulk_delete = 'true'\n",
+            self.port
+        )
+    }
+}
+
+impl Drop for Server {
+    fn drop(&mut self) {
+        let _ = self.process.kill();
+        let _ = self.process.wait();
+        self.reaper.gone(self.process.id());
+    }
+}
+
+fn exists(program: &str) -> bool {
+    Command::new(program).arg("--version").output().is_ok()
+}
+
+/// Maven fetches it once.
+fn s3proxy_jar() -> Option<PathBuf> {
+    let cache = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/s3proxy");
+    let name = format!("s3proxy-{S3PROXY_VERSION}-jar-with-dependencies.jar");
+    let jar = cache.join(&name);
+    if !exists("java") || !(jar.exists() || exists("mvn")) {
+        skip("tests on a real S3 server: install JDK 17 and Maven");
+        return None;
+    }
+    if !jar.exists() {
+        fs::create_dir_all(&cache).unwrap();
+        let arriving = tempfile::tempdir_in(&cache).unwrap();
+        let run = Command::new("mvn")
+            .args(["-B", "-q", "--strict-checksums", "dependency:copy", "-DoutputDirectory=."])
+            .arg(format!("-Dartifact=org.gaul:s3proxy:{S3PROXY_VERSION}:jar:jar-with-dependencies"))
+            .env("JAVA_TOOL_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC")
+            .current_dir(arriving.path())
+            .output()
+            .unwrap();
+        assert!(run.status.success(), "mvn: {}", String::from_utf8_lossy(&run.stdout));
+        fs::rename(arriving.path().join(name), &jar).unwrap();
+    }
+    Some(jar)
+}
