@@ -1915,6 +1915,7 @@ components:
         - client_msg_id_reused
         - invite_expired
         - invite_used_up
+        - unsupported
         - conflict
         - resume_invalid
         - cursor_expired

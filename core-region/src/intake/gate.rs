@@ -533,7 +533,7 @@ mod tests {
         );
         assert_eq!(
             at_home("r1/core/1", &command("closed", own, draft())),
-            Some(ErrorCode::Forbidden)
+            Some(ErrorCode::BadRequest)
         );
         let forged = ConversationId { unique: [9; 16], ..own };
         assert_eq!(
@@ -543,6 +543,24 @@ mod tests {
         let watch = ToOwner::watch_from_now(1, own);
         assert_eq!(at_home("r1/core/1", &watch), Some(ErrorCode::Forbidden));
         assert_eq!(at_home("r1/edge/1", &watch), None);
+    }
+
+    #[test]
+    fn no_edge_reads_a_table_and_no_write_goes_to_another_than_it_names() {
+        let world = world();
+        let table = world.table_id(&actor("closed").tenant, "hooks").unwrap();
+        let allows = |peer, frame: &ToOwner| check(&world, &table.shard, &node(peer), frame).is_ok();
+        let read = |query| ToOwner::Query { rid: 1, actor: None, conversation: table, query };
+        let write = |name: &str| {
+            let write = wire::command::TableWrite { table: name.into(), key: "k".into(), value: None, etag: 1, if_match: None };
+            command("closed", table, MeshCommand::Write(write))
+        };
+        let entries = read(Query::Entries { prefix: "".into(), after: None, limit: 1 });
+        for frame in [entries, read(Query::Changes { after_ver: 0, limit: 1 }), write("hooks")] {
+            assert!(allows("r1/core/1", &frame) && !allows("r1/edge/1", &frame), "{frame:?}");
+        }
+        assert!(!allows("r1/edge/1", &ToOwner::watch_from_now(1, table)));
+        assert!(!allows("r1/core/1", &write("other")));
     }
 
     #[test]

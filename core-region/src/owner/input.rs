@@ -29,6 +29,7 @@ impl Input {
 }
 
 /// See [`Input`]. What comes from other nodes has passed the [gate](crate::intake::gate).
+#[expect(clippy::large_enum_variant, reason = "a box would cost every message an allocation")]
 pub(crate) enum Ask {
     /// The stream is there: it wants to hear when the term ends.
     Attach,

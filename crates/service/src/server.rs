@@ -65,7 +65,12 @@ impl Server {
         let handler =
             handler.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such service"))?;
         let _permit = self.admit(&head)?;
-        let reply = handler.call(Call { head, body: body(receiver.clone()) });
+        let mut body = body(receiver.clone());
+        // A user's body is small. Unread, it would fill the window of a link that messages share.
+        if head.caller.is_some() {
+            body = calls::body(calls::read(&mut body, wire::limits::HTTP_BODY_BYTES).await?);
+        }
+        let reply = handler.call(Call { head, body });
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply =
             reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service has failed"))?;
@@ -153,5 +158,21 @@ async fn send_reply(reply: Reply, sender: &mut Sender, receiver: &Receiver) -> R
         }
         // Chunks of the request that the handler did not read come first.
         while calls::receive(&mut *receiver.lock().await).await? != CallFrame::Next {}
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::TenantId;
+
+    use super::*;
+
+    #[test]
+    fn a_pinned_tenants_call_is_taken_only_inside_its_zone_and_from_inside() {
+        let world = World::default_world();
+        let head = CallHead::new("search", "search", TenantId::new("demo-eu").unwrap());
+        let takes = |here, peer: &str| check_zone(&world, RegionId(here), &peer.parse().unwrap(), &head).is_ok();
+        assert!(takes(1, "r1/edge/1") && takes(1, "r1/core/2"));
+        assert!(!takes(2, "r1/edge/1") && !takes(1, "r2/edge/1") && !takes(1, "r2/core/1"));
     }
 }

@@ -1,5 +1,6 @@
 //! Calls to services: an edge passes an HTTP request on to a node of the tenant's zone.
 
+use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
@@ -63,11 +64,16 @@ pub struct Caller {
 
 crate::record!(CallHead, Caller);
 
-/// A path parameter that routes a request without a token: `TENANT.REGION.rest`.
+/// A path parameter that routes a request without a token: `TENANT.REGION.rest`. A name that is no
+/// plain word stands as `~` and its bytes in hexadecimal.
 #[must_use]
 pub fn locator(tenant: &TenantId, region: Option<RegionId>, rest: &str) -> String {
     let region = region.map(|region| region.0.to_string()).unwrap_or_else(|| "any".into());
-    format!("{tenant}.{region}.{rest}")
+    let name = tenant.as_str().as_bytes();
+    if name.iter().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(byte)) {
+        return format!("{tenant}.{region}.{rest}");
+    }
+    format!("~{}.{region}.{rest}", HEXLOWER.encode(name))
 }
 
 /// The inverse of [`locator`].
@@ -76,5 +82,9 @@ pub fn locate(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)> {
     let (tenant, rest) = locator.split_once('.')?;
     let (region, rest) = rest.split_once('.')?;
     let region = if region == "any" { None } else { Some(RegionId(region.parse().ok()?)) };
+    let tenant = match tenant.strip_prefix('~') {
+        Some(hex) => String::from_utf8(HEXLOWER.decode(hex.as_bytes()).ok()?).ok()?,
+        None => tenant.to_owned(),
+    };
     Some((TenantId::new(tenant).ok()?, region, rest))
 }

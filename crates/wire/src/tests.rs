@@ -6,3 +6,4 @@ mod opening;
 mod presence;
 mod replica;
 mod samples;
+mod service;

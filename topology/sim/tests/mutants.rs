@@ -10,9 +10,8 @@ use std::time::Duration;
 
 use clap::ValueEnum as _;
 use hearth_sim::draw;
-use hearth_sim::explore::{self, cores};
 use hearth_sim::mutant::{Mutant, SEEDS_MAX};
-use hearth_sim::run::RunOptions;
+use hearth_sim::run::{RunOptions, run};
 use hearth_sim::scenario::shipped::shipped;
 use hearth_sim::scenario::{Scenario, with_edges, with_fence, with_log_kept};
 use topology::World;
@@ -34,6 +33,21 @@ fn every_broken_step_is_noticed() {
         "not noticed by any of the seeds 1 to {SEEDS_MAX}: {}",
         unnoticed.join(", ")
     );
+}
+
+/// Tried first, to spare CI the search. When the product changes, another seed may be needed.
+fn last_caught_by(mutant: Mutant) -> u64 {
+    const SEEDS: &[(Mutant, u64)] = &[
+        (Mutant::NoFenceRead, 2),
+        (Mutant::TailReadBeforeFence, 6),
+        (Mutant::NoRewrite, 2),
+        (Mutant::FenceNotMax, 6),
+        (Mutant::AcksOutOfOrder, 6),
+        (Mutant::InterestLostOnResume, 6),
+        (Mutant::MoveForgotten, 12),
+        (Mutant::LeaseNotWaitedFor, 7),
+    ];
+    SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }
 
 fn explored(scenario: &str) -> Scenario {
@@ -74,17 +88,11 @@ fn caught(mutant: Mutant) -> Option<String> {
         };
         (scenario, RunOptions { seed, mutant: Some(mutant), ..RunOptions::default() })
     };
-    let mut caught = None;
-    let tally = explore::explore(1..=SEEDS_MAX, cores(), None, scenario_of, |(seed, result), _| {
-        if let Ok(outcome) = result
-            && let Some(first) = outcome.broken.first()
-        {
-            caught.get_or_insert_with(|| {
-                format!("seed {seed} finds {}: {}", first.invariant, first.what)
-            });
-        }
-        caught.is_some()
-    });
-    tally.unwrap();
-    caught
+    let first = last_caught_by(mutant);
+    let mut seeds = [first].into_iter().chain((1..=SEEDS_MAX).filter(|seed| *seed != first));
+    seeds.find_map(|seed| {
+        let (scenario, options) = scenario_of(seed);
+        let broken = run(&scenario, &options).ok()?.broken.into_iter().next()?;
+        Some(format!("seed {seed} finds {}: {}", broken.invariant, broken.what))
+    })
 }

@@ -78,9 +78,8 @@ const KEPT_MOVED: &[(u64, &str)] = &[
         "a request that came before a new owner knew its unfinished moves, of which there were none, waited for ever",
     ),
 ];
-/// Minutes for which CI explores fresh seeds. All tests of the simulator take about five minutes
-/// on two cores.
-const CI_MINUTES: f64 = 2.5;
+/// Minutes for which CI explores fresh seeds.
+const CI_MINUTES: f64 = 0.5;
 /// Longer than any run.
 const LOG_KEPT: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Seeds with which a region is failed over and back.

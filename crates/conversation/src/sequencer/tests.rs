@@ -7,6 +7,7 @@ mod pins;
 mod receipts;
 mod recover;
 mod settings;
+mod table;
 mod user_stream;
 
 use std::sync::LazyLock;

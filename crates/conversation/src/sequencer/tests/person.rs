@@ -45,7 +45,7 @@ fn joined(n: u8) -> MeshCommand {
 }
 
 /// As the next owner loads it, after it has gone through these decisions.
-fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conversation {
+pub(super) fn taken_over(id: ConversationId, decisions: Vec<Decision>) -> Conversation {
     let changes = decisions.into_iter().flat_map(|decision| match decision {
         Decision::Commit(changes) => changes,
         other => panic!("not committed: {other:?}"),

@@ -1,0 +1,69 @@
+//! The tables of services.
+
+use wire::command::{Answer, TableWrite};
+
+use super::person::taken_over;
+use super::*;
+
+fn table() -> Conversation {
+    Conversation::empty(id(ConversationKind::Registry, [1; 16]))
+}
+
+fn write(key: &str, value: Option<&str>, etag: u64, if_match: Option<u64>) -> MeshCommand {
+    let value = value.map(|value| value.to_owned().into());
+    MeshCommand::Write(TableWrite { table: "t".into(), key: key.into(), value, etag, if_match })
+}
+
+fn keys(answer: Answer) -> (String, bool) {
+    let Answer::Entries { entries, has_more } = answer else { panic!("{answer:?}") };
+    (entries.iter().map(|entry| entry.key.as_str()).collect::<Vec<_>>().join(" "), has_more)
+}
+
+#[test]
+fn of_two_conditional_writes_one_wins_and_its_retry_across_takeover_is_no_conflict() {
+    let mut first = table();
+    let won = run(&mut first, "ann", write("k", Some("a"), 1, Some(0)));
+    let mut next = taken_over(first.id(), vec![won]);
+    assert_eq!(code(run(&mut next, "ann", write("k", Some("b"), 2, Some(0)))), ErrorCode::Conflict);
+    let retry = run(&mut next, "ann", write("k", Some("a"), 1, Some(0)));
+    assert_eq!(retry, Decision::Already(Outcome::Noted));
+    assert!(matches!(run(&mut next, "ann", write("k", None, 3, Some(1))), Decision::Commit(_)));
+    assert_eq!(code(run(&mut next, "ann", write("k", Some("c"), 4, Some(1)))), ErrorCode::Conflict);
+}
+
+#[test]
+fn a_page_keeps_to_its_prefix_and_leaves_out_deleted_entries() {
+    let mut table = table();
+    for key in ["a", "b/1", "b/2", "b/3", "b/4", "c"] {
+        run(&mut table, "ann", write(key, Some("1"), 1, None));
+    }
+    run(&mut table, "ann", write("b/2", None, 2, None));
+    assert_eq!(keys(table.entries("b/", Some(""), 2)), ("b/1 b/3".into(), true));
+    assert_eq!(keys(table.entries("b/", Some("b/3"), 2)), ("b/4".into(), false));
+}
+
+#[test]
+fn a_full_table_refuses_more_until_something_is_deleted() {
+    let (mut table, value) = (table(), "x".repeat(128 * 1024));
+    for n in 0..128 {
+        run(&mut table, "ann", write(&n.to_string(), Some(&value), 1, None));
+    }
+    let more = || write("more", Some("1"), 1, None);
+    assert_eq!(code(run(&mut table, "ann", more())), ErrorCode::QuotaExceeded);
+    run(&mut table, "ann", write("0", None, 2, None));
+    assert!(matches!(run(&mut table, "ann", more()), Decision::Commit(_)));
+}
+
+#[test]
+fn a_salvaged_write_returns_once_and_never_over_a_later_one() {
+    let lost = run(&mut table(), "ann", write("k", Some("lost"), 1, None));
+    let Decision::Commit(lost) = lost else { panic!("{lost:?}") };
+    let recover = |table: &Conversation| table.recover(moment(NOW, 2), &lost[0], None, 1);
+    let mut untouched = table();
+    let recovered = recover(&untouched).unwrap();
+    untouched.apply(&recovered, at(2, 1)).unwrap();
+    assert_eq!(recover(&untouched), None);
+
+    let later = table().decide(moment(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
+    assert_eq!(recover(&taken_over(untouched.id(), vec![later])), None);
+}

@@ -1,0 +1,52 @@
+//! Calls and tables of services: their bytes, and how they grow.
+
+use super::golden::check;
+use super::growth::{numbered_grows, record_grows};
+use super::samples;
+use crate::change::{Event, Since, Stored};
+use crate::codec::to_frame;
+use crate::command::{Answer, Command, MeshCommand, Query, Refusal, TableWrite};
+use crate::service::{CallHead, Caller, locate, locator};
+use crate::stream::CallFrame;
+use crate::{ErrorCode, RegionId};
+
+#[test]
+fn the_frames_of_a_call_keep_their_bytes_and_grow() {
+    let caller = Some(Caller { actor: samples::actor(), roles: vec!["moderator".into()] });
+    let head = CallHead { caller, ..CallHead::new("push", "vapid", samples::actor().tenant) };
+    let frames = [
+        ("call", CallFrame::Call(Box::new(head))),
+        ("reply", CallFrame::Reply { status: 200, headers: vec![("a".into(), "b".into())] }),
+        ("chunk", CallFrame::Chunk { bytes: "{}".into(), is_last: true }),
+        ("next", CallFrame::Next),
+        ("refused", CallFrame::Refused(Refusal::new(ErrorCode::Unsupported, "no"))),
+        ("unknown", CallFrame::Unknown(samples::unknown())),
+    ];
+    check("call", frames.iter().map(|(name, frame)| (name, frame.to_bytes().to_vec())));
+    numbered_grows(frames.into_iter().map(|(_, frame)| frame));
+}
+
+#[test]
+fn the_forms_of_a_table_keep_their_bytes_and_grow() {
+    let write = TableWrite { table: "t".into(), key: "k".into(), value: Some("1".into()), etag: 7, if_match: Some(0) };
+    let TableWrite { table, key, value, etag, .. } = write.clone();
+    let stored = Stored { tenant: samples::actor().tenant, table, key, value, etag, since: Since::default() };
+    record_grows(&write);
+    record_grows(&stored);
+    let forms = [
+        ("write", to_frame(&Command::Mesh(MeshCommand::Write(write)))),
+        ("stored", to_frame(&Event::Stored(stored.clone()))),
+        ("query", to_frame(&Query::Entries { prefix: "k".into(), after: None, limit: 9 })),
+        ("entries", to_frame(&Answer::Entries { entries: vec![stored], has_more: true })),
+    ];
+    check("table", forms.into_iter().map(|(name, bytes)| (name, bytes.to_vec())));
+}
+
+#[test]
+fn a_locator_gives_back_its_parts() {
+    for (name, region) in [("demo-eu", None), ("example.org/a b", Some(RegionId(2)))] {
+        let tenant = crate::TenantId::new(name).unwrap();
+        assert_eq!(locate(&locator(&tenant, region, "a.b")), Some((tenant.clone(), region, "a.b")));
+    }
+    assert_eq!((locate("demo.x.rest"), locate("demo.1")), (None, None));
+}
