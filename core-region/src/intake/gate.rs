@@ -549,10 +549,17 @@ mod tests {
     fn no_edge_reads_a_table_and_no_write_goes_to_another_than_it_names() {
         let world = world();
         let table = world.table_id(&actor("closed").tenant, "hooks").unwrap();
-        let allows = |peer, frame: &ToOwner| check(&world, &table.shard, &node(peer), frame).is_ok();
+        let allows =
+            |peer, frame: &ToOwner| check(&world, &table.shard, &node(peer), frame).is_ok();
         let read = |query| ToOwner::Query { rid: 1, actor: None, conversation: table, query };
         let write = |name: &str| {
-            let write = wire::command::TableWrite { table: name.into(), key: "k".into(), value: None, etag: 1, if_match: None };
+            let write = wire::command::TableWrite {
+                table: name.into(),
+                key: "k".into(),
+                value: None,
+                etag: 1,
+                if_match: None,
+            };
             command("closed", table, MeshCommand::Write(write))
         };
         let entries = read(Query::Entries { prefix: "".into(), after: None, limit: 1 });

@@ -171,7 +171,9 @@ mod tests {
     fn a_pinned_tenants_call_is_taken_only_inside_its_zone_and_from_inside() {
         let world = World::default_world();
         let head = CallHead::new("search", "search", TenantId::new("demo-eu").unwrap());
-        let takes = |here, peer: &str| check_zone(&world, RegionId(here), &peer.parse().unwrap(), &head).is_ok();
+        let takes = |here, peer: &str| {
+            check_zone(&world, RegionId(here), &peer.parse().unwrap(), &head).is_ok()
+        };
         assert!(takes(1, "r1/edge/1") && takes(1, "r1/core/2"));
         assert!(!takes(2, "r1/edge/1") && !takes(1, "r2/edge/1") && !takes(1, "r2/core/1"));
     }

@@ -28,9 +28,22 @@ fn the_frames_of_a_call_keep_their_bytes_and_grow() {
 
 #[test]
 fn the_forms_of_a_table_keep_their_bytes_and_grow() {
-    let write = TableWrite { table: "t".into(), key: "k".into(), value: Some("1".into()), etag: 7, if_match: Some(0) };
+    let write = TableWrite {
+        table: "t".into(),
+        key: "k".into(),
+        value: Some("1".into()),
+        etag: 7,
+        if_match: Some(0),
+    };
     let TableWrite { table, key, value, etag, .. } = write.clone();
-    let stored = Stored { tenant: samples::actor().tenant, table, key, value, etag, since: Since::default() };
+    let stored = Stored {
+        tenant: samples::actor().tenant,
+        table,
+        key,
+        value,
+        etag,
+        since: Since::default(),
+    };
     record_grows(&write);
     record_grows(&stored);
     let forms = [

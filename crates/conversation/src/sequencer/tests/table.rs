@@ -64,6 +64,7 @@ fn a_salvaged_write_returns_once_and_never_over_a_later_one() {
     untouched.apply(&recovered, at(2, 1)).unwrap();
     assert_eq!(recover(&untouched), None);
 
-    let later = table().decide(moment(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
+    let later =
+        table().decide(moment(NOW, 2), &actor("ann"), write("k", Some("new"), 2, None), None);
     assert_eq!(recover(&taken_over(untouched.id(), vec![later])), None);
 }
