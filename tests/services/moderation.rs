@@ -1,1 +1,123 @@
 //! Stories of moderation.
+
+#[path = "moderation/classifier.rs"]
+mod classifier;
+#[path = "moderation/reports.rs"]
+mod reports;
+#[path = "moderation/rules.rs"]
+mod rules;
+#[path = "moderation/suspensions.rs"]
+mod suspensions;
+
+use hearth_stories::eventually;
+use hearth_stories::http::{self, Answer};
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+const REPORTS: &str = "/v1/moderation/reports";
+const RULES: &str = "/v1/moderation/rules";
+const AUDIT: &str = "/v1/moderation/audit";
+
+/// A user at an edge.
+struct User {
+    edge: String,
+    token: String,
+}
+
+impl User {
+    fn new(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> Self {
+        Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
+    }
+
+    fn at(&self, mesh: &Mesh, region: &str) -> Self {
+        Self { edge: mesh.edge(region), token: self.token.clone() }
+    }
+
+    /// Asks again while the answer is 503, as a client does.
+    async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        eventually(path, || async {
+            let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            answer.await.ok().filter(|answer| answer.status != 503)
+        })
+        .await
+    }
+
+    async fn must(&self, method: &str, path: &str, body: Value) -> Value {
+        let answer = self.ask(method, path, body).await;
+        assert!(answer.status < 300, "{method} {path}: {}", answer.body);
+        answer.body
+    }
+
+    async fn group(&self, members: &[&str]) -> String {
+        let group = self.must("POST", "/v1/groups", json!({"name": "g", "members": members})).await;
+        text(&group["conversation_id"])
+    }
+
+    async fn send_as(&self, group: &str, id: &str, body: &str) -> Answer {
+        let message = json!({"conversation_id": group, "client_msg_id": id, "body": body});
+        self.ask("POST", "/v1/messages", message).await
+    }
+
+    /// Returns the seq.
+    async fn say(&self, group: &str, body: &str) -> u64 {
+        let ack = self.send_as(group, &rand::random::<u64>().to_string(), body).await.body;
+        ack["seq"].as_u64().unwrap_or_else(|| panic!("{ack}"))
+    }
+
+    async fn edit(&self, group: &str, seq: u64, body: &str) {
+        let edit = json!({"client_msg_id": rand::random::<u64>().to_string(), "body": body});
+        self.must("PATCH", &format!("/v1/conversations/{group}/messages/{seq}"), edit).await;
+    }
+
+    async fn message(&self, group: &str, seq: u64) -> Value {
+        let path = format!("/v1/conversations/{group}/messages?after={}&limit=1", seq - 1);
+        self.must("GET", &path, Value::Null).await["messages"][0].take()
+    }
+
+    async fn until_deleted(&self, group: &str, seq: u64) -> Value {
+        eventually(&format!("the removal of {seq}"), || async {
+            Some(self.message(group, seq).await).filter(|message| message["deleted"] == true)
+        })
+        .await
+    }
+
+    async fn report(&self, group: &str, seq: u64) -> Answer {
+        let report = json!({"conversation_id": group, "seq": seq, "reason": "abuse", "note": "hm"});
+        self.ask("POST", "/v1/reports", report).await
+    }
+
+    async fn act(&self, report: &Value, action: &str) -> Answer {
+        let path = format!("{REPORTS}/{}", text(&report["report_id"]));
+        self.ask("POST", &path, json!({"action": action})).await
+    }
+
+    /// All pages of a list.
+    async fn list(&self, path_and_query: &str, field: &str) -> Vec<Value> {
+        let (mut all, mut cursor) = (Vec::new(), String::new());
+        loop {
+            let page = self.must("GET", &format!("{path_and_query}{cursor}"), Value::Null).await;
+            all.extend(page[field].as_array().unwrap().iter().cloned());
+            let Some(next) = page["next"].as_str() else { return all };
+            cursor = format!("&cursor={next}");
+        }
+    }
+
+    async fn reports(&self, query: &str) -> Vec<Value> {
+        self.list(&format!("{REPORTS}?{query}"), "reports").await
+    }
+
+    /// Waits until the audit stream has each of these actions.
+    async fn until_audited(&self, actions: &[&str]) -> Vec<Value> {
+        eventually(&format!("{actions:?} in the audit stream"), || async {
+            let entries = self.list(&format!("{AUDIT}?limit=4"), "entries").await;
+            let has = |action: &&str| entries.iter().any(|entry| entry["action"] == *action);
+            actions.iter().all(has).then_some(entries)
+        })
+        .await
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_else(|| panic!("not a string: {value}")).to_owned()
+}

@@ -1,8 +1,52 @@
-//! The moderation service.
+//! Moderation: users report messages, automatic rules check them after the commit, and moderators
+//! decide. It never stands in the path of a message. All its state rests in the tenant's zone.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`rules`] | a tenant's automatic rules, pure |
+//! | [`tenants`] | stores these, and holds what a node keeps for each tenant |
+//! | [`consumer`] | checks the messages and edits of the log |
+//! | [`reports`] | reports, their evidence, and moderators' actions |
+//! | [`suspensions`] | suspends users, and answers the edges' polls |
+//! | [`api`] | which role may ask for what |
 
-#[derive(Clone, Debug, Default, serde::Deserialize)]
-pub struct Config {}
+#![cfg_attr(test, allow(clippy::unwrap_used))]
 
-pub async fn start(_: service::Site, _: Config) -> Result<service::Service, service::StartError> {
-    Ok(service::Service::new())
+mod api;
+mod consumer;
+mod reports;
+mod rules;
+mod suspensions;
+mod tenants;
+mod text;
+
+use std::sync::Arc;
+
+use serde::Deserialize;
+use service::{Service, Site, StartError};
+
+use crate::api::Api;
+use crate::consumer::RuleConsumer;
+use crate::tenants::Tenants;
+
+/// The section `[moderation]`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Messages that one user may report within 24 hours; 255 at most.
+    pub reports_per_day: u8,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self { reports_per_day: 100 }
+    }
+}
+
+/// # Errors
+/// None: every configuration that parses works.
+pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
+    let api = Api { site: site.clone(), config };
+    let tenants = Arc::new(Tenants::new(site));
+    Ok(Service::new().consumer(move || RuleConsumer::new(tenants.clone())).handler(api))
 }

@@ -1,0 +1,189 @@
+//! Reports, from users and from rules. A report is small and changes; its evidence is large and does
+//! not. Each stands in a journal of its own.
+
+pub(crate) mod actions;
+pub(crate) mod evidence;
+pub(crate) mod intake;
+
+use futures_util::future::try_join_all;
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use service::Site;
+use service::journal::{EntryId, Journal};
+use wire::change::Message;
+use wire::command::Refusal;
+use wire::{ConversationId, ErrorCode, TenantId, UserId};
+
+use self::evidence::Evidence;
+use crate::rules::Verdict;
+
+/// A page of one state looks through so many reports.
+const SCAN_MAX: u16 = 2_000;
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Report {
+    pub(crate) conversation_id: ConversationId,
+    pub(crate) seq: u64,
+    pub(crate) sender: UserId,
+    /// The reporter's, or the name of the rule.
+    pub(crate) reason: String,
+    pub(crate) ts_ms: u64,
+    /// None: a rule filed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) reporter: Option<UserId>,
+    /// None: a user filed it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) verdict: Option<Verdict>,
+    /// Oldest first, each action once.
+    pub(crate) actions: Vec<Decision>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub(crate) struct Decision {
+    action: Action,
+    by: UserId,
+    ts_ms: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Action {
+    Dismiss,
+    DeleteMessage,
+    SuspendUser,
+    Release,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum State {
+    Open,
+    Resolved,
+}
+
+impl Report {
+    pub(crate) fn new(id: ConversationId, message: &Message, reason: String, ts_ms: u64) -> Self {
+        Self {
+            conversation_id: id,
+            seq: message.seq,
+            sender: message.sender.clone(),
+            reason,
+            ts_ms,
+            reporter: None,
+            verdict: None,
+            actions: Vec::new(),
+        }
+    }
+
+    /// What the audit stream says of it.
+    pub(crate) fn detail(&self, id: &EntryId) -> Value {
+        json!({
+            "report_id": id.to_string(),
+            "conversation_id": self.conversation_id,
+            "seq": self.seq,
+            "user_id": self.sender,
+        })
+    }
+
+    fn state(&self) -> State {
+        let is_open = self.actions.is_empty() && self.verdict != Some(Verdict::Delete);
+        if is_open { State::Open } else { State::Resolved }
+    }
+
+    fn has(&self, action: Action) -> bool {
+        self.actions.iter().any(|decision| decision.action == action)
+    }
+}
+
+/// A report as it is stored.
+#[derive(Clone, Serialize, Deserialize)]
+struct Row {
+    report: Report,
+    evidence: EntryId,
+    /// Set before a held message is posted again, so that the rules let it pass.
+    is_approved: bool,
+}
+
+/// A report as moderators see it.
+#[derive(Serialize)]
+pub(crate) struct ReportView {
+    report_id: String,
+    state: State,
+    #[serde(flatten)]
+    report: Report,
+    /// None: it was erased.
+    #[serde(flatten)]
+    evidence: Option<Evidence>,
+}
+
+#[derive(Serialize)]
+pub(crate) struct ReportPage {
+    reports: Vec<ReportView>,
+    next: Option<String>,
+}
+
+/// The reports of one tenant.
+pub(crate) struct Reports<'a> {
+    rows: Journal<'a>,
+    evidence: Journal<'a>,
+}
+
+impl<'a> Reports<'a> {
+    pub(crate) fn of(site: &'a Site, tenant: &'a TenantId) -> Self {
+        let journal = |name| Journal::new(site, tenant, name);
+        Self { rows: journal("reports"), evidence: journal("evidence") }
+    }
+
+    /// Stores a report, once for its time and `name`.
+    pub(crate) async fn file(
+        &self,
+        name: &str,
+        report: &Report,
+        evidence: &Evidence,
+    ) -> Result<EntryId, Refusal> {
+        let evidence = self.evidence.append(report.ts_ms, name, evidence).await?;
+        let row = Row { report: report.clone(), evidence, is_approved: false };
+        self.rows.append(report.ts_ms, name, &row).await
+    }
+
+    /// Newest first. A page of one state may be short, or empty, before the end.
+    pub(crate) async fn page(
+        &self,
+        state: Option<State>,
+        after: Option<EntryId>,
+        limit: u16,
+    ) -> Result<ReportPage, Refusal> {
+        let scan = if state.is_some() { SCAN_MAX } else { limit };
+        let mut rows: Vec<(EntryId, Row)> = self.rows.page(after.as_ref(), scan).await?;
+        let last_of = |rows: &[(EntryId, Row)], full: u16| {
+            rows.get(usize::from(full) - 1).map(|(id, _)| id.to_string())
+        };
+        let scanned = last_of(&rows, scan);
+        rows.retain(|(_, row)| state.is_none_or(|state| row.report.state() == state));
+        rows.truncate(limit.into());
+        let next = last_of(&rows, limit).or(scanned);
+        let reports = try_join_all(rows.into_iter().map(|(id, row)| self.view(id, row))).await?;
+        Ok(ReportPage { reports, next })
+    }
+
+    async fn view(&self, id: EntryId, row: Row) -> Result<ReportView, Refusal> {
+        let (evidence, state) = (self.evidence.get(&row.evidence).await?, row.report.state());
+        Ok(ReportView { report_id: id.to_string(), state, report: row.report, evidence })
+    }
+
+    async fn row(&self, id: &EntryId) -> Result<Row, Refusal> {
+        self.rows.get(id).await?.ok_or_else(no_report)
+    }
+
+    async fn update(&self, id: &EntryId, change: impl Fn(&mut Row)) -> Result<Row, Refusal> {
+        let change = |mut row: Option<Row>| {
+            row.iter_mut().for_each(&change);
+            Ok(row)
+        };
+        self.rows.update(id, change).await?.ok_or_else(no_report)
+    }
+}
+
+fn no_report() -> Refusal {
+    Refusal::new(ErrorCode::NotFound, "no such report")
+}

@@ -1,0 +1,266 @@
+//! A tenant's automatic rules: their form, their limits, and what they say of a message. Pure.
+
+mod links;
+pub(crate) mod rates;
+mod words;
+
+use http::{HeaderValue, Uri};
+use serde::{Deserialize, Serialize};
+
+use self::links::Links;
+use self::words::Words;
+
+const RULES_MAX: usize = 32;
+const NAME_BYTES: usize = 64;
+const WINDOW_S_MAX: u64 = 3_600;
+
+/// A rule, as a tenant admin writes it.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct Rule {
+    /// Stands in reports and in the audit stream.
+    pub(crate) name: String,
+    pub(crate) when: Condition,
+    pub(crate) action: Verdict,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+pub(crate) enum Condition {
+    /// The text has one of these words or phrases.
+    Words { words: Vec<String> },
+    /// The text links to a host of `deny`, or to a host outside `allow`.
+    Links {
+        #[serde(default, skip_serializing_if = "Vec::is_empty")]
+        deny: Vec<String>,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        allow: Option<Vec<String>>,
+    },
+    /// The sender has sent `messages` others into the conversation within the window.
+    Rate { messages: usize, window_s: u64 },
+    /// The tenant's server gives the text this score, or a higher one.
+    Classifier {
+        url: String,
+        threshold: f64,
+        #[serde(skip_serializing_if = "Option::is_none")]
+        token: Option<String>,
+    },
+}
+
+/// What happens to a message that breaks a rule, mildest first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum Verdict {
+    /// It stays, and moderators get a report.
+    Flag,
+    /// It is removed, and a moderator may release it.
+    Hold,
+    /// It is removed for good.
+    Delete,
+}
+
+impl Verdict {
+    pub(crate) fn as_str(self) -> &'static str {
+        match self {
+            Self::Flag => "flag",
+            Self::Hold => "hold",
+            Self::Delete => "delete",
+        }
+    }
+}
+
+/// A rule as it is stored.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub(crate) struct DatedRule {
+    pub(crate) rule: Rule,
+    /// Older messages are exempt, so a replay of the log removes nothing that was allowed.
+    pub(crate) since_ms: u64,
+}
+
+/// Dates the rules that replace `old`. An unchanged rule keeps its date.
+pub(crate) fn dated(rules: &[Rule], old: &[DatedRule], now_ms: u64) -> Vec<DatedRule> {
+    let date = |rule: &Rule| {
+        let kept = old.iter().find(|old| old.rule == *rule);
+        DatedRule { rule: rule.clone(), since_ms: kept.map_or(now_ms, |old| old.since_ms) }
+    };
+    rules.iter().map(date).collect()
+}
+
+/// A rule cannot be used. Nothing has changed.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("rules[{index}]: {why}")]
+pub(crate) struct RuleError {
+    index: usize,
+    why: &'static str,
+}
+
+/// A message, or an edit, as rules see it.
+pub(crate) struct Subject<'a> {
+    /// Empty when no server can read it.
+    pub(crate) text: &'a str,
+    pub(crate) ts_ms: u64,
+    /// See [`rates::RecentSends::note`]. Empty for an edit.
+    pub(crate) earlier_ms: &'a [u64],
+}
+
+/// A checked [`Condition::Classifier`].
+pub(crate) struct Classifier {
+    pub(crate) uri: Uri,
+    pub(crate) authorization: Option<HeaderValue>,
+    pub(crate) threshold: f64,
+}
+
+enum Matcher {
+    Words(Words),
+    Links(Links),
+    Rate { messages: usize, window_ms: u64 },
+    Classifier(Classifier),
+}
+
+/// The rules of one tenant, compiled.
+#[derive(Default)]
+pub(crate) struct RuleSet {
+    rules: Vec<DatedRule>,
+    /// One for each rule.
+    matchers: Vec<Matcher>,
+}
+
+impl RuleSet {
+    pub(crate) fn compile(rules: Vec<DatedRule>) -> Result<Self, RuleError> {
+        if rules.len() > RULES_MAX {
+            return Err(RuleError { index: RULES_MAX, why: "a tenant has at most 32 rules" });
+        }
+        let is_classifier = |matcher: &Matcher| matches!(matcher, Matcher::Classifier(_));
+        let mut matchers = Vec::new();
+        for (index, dated) in rules.iter().enumerate() {
+            let matcher = Matcher::of(&dated.rule).map_err(|why| RuleError { index, why })?;
+            if is_classifier(&matcher) && matchers.iter().any(is_classifier) {
+                return Err(RuleError { index, why: "a tenant has at most one classifier" });
+            }
+            matchers.push(matcher);
+        }
+        Ok(Self { rules, matchers })
+    }
+
+    pub(crate) fn rules(&self) -> &[DatedRule] {
+        &self.rules
+    }
+
+    /// The strictest rule that the message breaks. The classifier is not asked here.
+    pub(crate) fn broken_by(&self, subject: &Subject<'_>) -> Option<&Rule> {
+        let folded = std::cell::LazyCell::new(|| words::fold(subject.text));
+        let broken = self.in_force(subject.ts_ms).filter(|(_, matcher)| match matcher {
+            Matcher::Words(words) => words.occur_in(&folded),
+            Matcher::Links(links) => links.forbid(subject.text),
+            Matcher::Rate { messages, window_ms } => {
+                rates::within(subject.earlier_ms, subject.ts_ms, *window_ms) >= *messages
+            }
+            Matcher::Classifier(_) => false,
+        });
+        broken.map(|(rule, _)| rule).max_by_key(|rule| rule.action)
+    }
+
+    /// The classifier for a message of this time.
+    pub(crate) fn classifier(&self, ts_ms: u64) -> Option<(&Rule, &Classifier)> {
+        self.in_force(ts_ms).find_map(|(rule, matcher)| {
+            let Matcher::Classifier(classifier) = matcher else { return None };
+            Some((rule, classifier))
+        })
+    }
+
+    fn in_force(&self, ts_ms: u64) -> impl Iterator<Item = (&Rule, &Matcher)> {
+        let all = self.rules.iter().zip(&self.matchers);
+        all.filter(move |(dated, _)| dated.since_ms <= ts_ms)
+            .map(|(dated, matcher)| (&dated.rule, matcher))
+    }
+}
+
+impl Matcher {
+    fn of(rule: &Rule) -> Result<Self, &'static str> {
+        if !crate::text::is_line(&rule.name, NAME_BYTES) {
+            return Err("name: wants one line of 1 to 64 bytes");
+        }
+        match &rule.when {
+            Condition::Words { words } => Words::new(words).map(Self::Words),
+            Condition::Links { deny, allow } => Links::new(deny, allow.as_deref()).map(Self::Links),
+            Condition::Rate { messages, window_s } => {
+                if !(1..=rates::MESSAGES_MAX).contains(messages) {
+                    return Err("messages: not within 1 and 100");
+                }
+                if !(1..=WINDOW_S_MAX).contains(window_s) {
+                    return Err("window_s: not within 1 and 3600");
+                }
+                Ok(Self::Rate { messages: *messages, window_ms: window_s * 1_000 })
+            }
+            Condition::Classifier { url, threshold, token } => {
+                if !(0.0..=1.0).contains(threshold) {
+                    return Err("threshold: not within 0 and 1");
+                }
+                let bearer = token.as_ref().map(|token| format!("Bearer {token}").parse());
+                Ok(Self::Classifier(Classifier {
+                    uri: url.parse().map_err(|_| "url: not a URL")?,
+                    authorization: bearer.transpose().map_err(|_| "token: fits no header")?,
+                    threshold: *threshold,
+                }))
+            }
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn rule(action: &str, when: Value) -> Rule {
+        serde_json::from_value(json!({"name": "a rule", "action": action, "when": when})).unwrap()
+    }
+
+    fn word(action: &str, word: &str) -> Rule {
+        rule(action, json!({"kind": "words", "words": [word]}))
+    }
+
+    fn verdict(set: &RuleSet, text: &str, ts_ms: u64, earlier_ms: &[u64]) -> Option<Verdict> {
+        set.broken_by(&Subject { text, ts_ms, earlier_ms }).map(|rule| rule.action)
+    }
+
+    #[test]
+    fn the_strictest_broken_rule_counts() {
+        let rate = rule("hold", json!({"kind": "rate", "messages": 2, "window_s": 1}));
+        let rules = [word("delete", "scam"), rate, word("flag", "darn")];
+        let set = RuleSet::compile(dated(&rules, &[], 0)).unwrap();
+        assert_eq!(verdict(&set, "fine", 1_000, &[0, 1]), None);
+        assert_eq!(verdict(&set, "darn", 1_000, &[]), Some(Verdict::Flag));
+        assert_eq!(verdict(&set, "darn", 1_000, &[1, 2]), Some(Verdict::Hold));
+        assert_eq!(verdict(&set, "darn scam", 1_000, &[1, 2]), Some(Verdict::Delete));
+    }
+
+    #[test]
+    fn a_rule_spares_messages_that_are_older_than_itself() {
+        let first = dated(&[word("flag", "old")], &[], 100);
+        let second = dated(&[word("delete", "new"), word("flag", "old")], &first, 200);
+        let set = RuleSet::compile(second).unwrap();
+        let verdicts = [99, 199, 200].map(|ts_ms| verdict(&set, "old new", ts_ms, &[]));
+        assert_eq!(verdicts, [None, Some(Verdict::Flag), Some(Verdict::Delete)]);
+    }
+
+    #[test]
+    fn a_rule_that_cannot_work_is_named() {
+        let classifier = json!({"kind": "classifier", "url": "https://a.example", "threshold": 1});
+        for when in [
+            json!({"kind": "words", "words": []}),
+            json!({"kind": "words", "words": ["*"]}),
+            json!({"kind": "links"}),
+            json!({"kind": "links", "deny": ["https://a.example/"]}),
+            json!({"kind": "links", "deny": ["*.a.example"]}),
+            json!({"kind": "rate", "messages": 0, "window_s": 1}),
+            json!({"kind": "rate", "messages": 1, "window_s": u64::MAX}),
+            classifier.clone(),
+        ] {
+            let rules = [rule("flag", classifier.clone()), rule("flag", when.clone())];
+            let error = RuleSet::compile(dated(&rules, &[], 0)).err();
+            assert_eq!(error.map(|error| error.index), Some(1), "{when}");
+        }
+    }
+}

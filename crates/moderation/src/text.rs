@@ -1,0 +1,21 @@
+//! Limits of the short texts that reporters and moderators write.
+
+use wire::ErrorCode;
+use wire::command::Refusal;
+use wire::ids::is_unprintable;
+
+/// Of a report or a suspension.
+const REASON_BYTES: usize = 256;
+
+/// Whether a text is one printable line of at most this length.
+pub(crate) fn is_line(text: &str, bytes_max: usize) -> bool {
+    !text.trim().is_empty() && text.len() <= bytes_max && !text.chars().any(is_unprintable)
+}
+
+pub(crate) fn check_reason(reason: &str) -> Result<(), Refusal> {
+    if is_line(reason, REASON_BYTES) {
+        return Ok(());
+    }
+    let message = format!("reason: wants one line of 1 to {REASON_BYTES} bytes");
+    Err(Refusal::new(ErrorCode::BadRequest, message))
+}

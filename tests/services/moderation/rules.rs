@@ -1,0 +1,121 @@
+//! Automatic rules flag, hold and delete after the commit.
+
+use hearth_stories::eventually;
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+use super::classifier::{Classifier, TOKEN};
+use super::{RULES, User, text};
+
+const LINK: &str = "see https://evil.example/x";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn rules_flag_hold_and_delete_and_a_crash_skips_no_check() {
+    let classifier = Classifier::start().await;
+    let mut mesh = Mesh::with_services("egress.zones.eu = [\"*.example.eu\"]");
+    let [ann, pinned] =
+        ["demo", "demo-eu"].map(|it| User::new(&mesh, it, "ann", &["tenant_admin"]));
+    let (group, elsewhere) = (ann.group(&[]).await, pinned.group(&[]).await);
+    let before = ann.say(&group, "a scam from before the rules").await;
+
+    let refused = pinned.ask("PUT", RULES, rules(&classifier.url)).await;
+    assert_eq!(refused.code(), "residency_denied");
+    for url in ["https://169.254.169.254/", "file:///etc/passwd", "no url"] {
+        assert_eq!(ann.ask("PUT", RULES, rules(url)).await.code(), "bad_request", "{url}");
+    }
+    ann.must("PUT", RULES, rules(&classifier.url)).await;
+    assert_eq!(ann.must("GET", RULES, Value::Null).await, rules(&classifier.url));
+
+    let foreign = pinned.say(&elsewhere, "a toxic scam of another tenant").await;
+    let clean = ann.say(&group, "scampi").await;
+    let flagged = ann.say(&group, "darn, this breaks the classifier").await;
+    let edited = ann.say(&group, "harmless").await;
+    ann.edit(&group, edited, "a SCÁM").await;
+    assert_eq!(ann.until_deleted(&group, edited).await["deleted_by"], "moderation");
+    let report = until_reported(&ann, &group, edited).await;
+    assert_eq!([&report["state"], &report["message"]["body"]], ["resolved", "a SCÁM"]);
+    assert_eq!(until_reported(&ann, &group, flagged).await["verdict"], "flag");
+    let released = a_held_message_is_released_once(&ann, &group).await;
+    a_flood_is_cut(&ann).await;
+
+    // The mesh dies while the classifier owes its answer.
+    classifier.hang(true);
+    let message = ann.say(&group, "toxic");
+    let asked = eventually("the request", || async { classifier.has_seen("toxic").then_some(()) });
+    let (toxic, ()) = tokio::join!(message, asked);
+    mesh.kill_9();
+    classifier.hang(false);
+    mesh.start();
+    let [ann, pinned] = [ann, pinned].map(|user| user.at(&mesh, "eu-west"));
+    ann.until_deleted(&group, toxic).await;
+
+    for seq in [before, clean, flagged, released] {
+        assert_ne!(ann.message(&group, seq).await["deleted"], true, "{seq}");
+    }
+    assert_ne!(pinned.message(&elsewhere, foreign).await["deleted"], true);
+    let reports = ann.reports("limit=2").await;
+    let of_group = reports.iter().filter(|report| report["conversation_id"] == group);
+    let mut reasons: Vec<_> = of_group.map(|report| text(&report["reason"])).collect();
+    reasons.sort();
+    assert_eq!(reasons, ["links", "links", "manners", "model", "scams"]);
+    ann.until_audited(&["rules.set", "rule.flag", "rule.hold", "rule.delete", "report.release"])
+        .await;
+
+    // A release does not cover an edit.
+    ann.edit(&group, released, "https://evil.example/y").await;
+    ann.until_deleted(&group, released).await;
+}
+
+fn rules(url: &str) -> Value {
+    let rule = |name, action, when| json!({"name": name, "action": action, "when": when});
+    let model = json!({"kind": "classifier", "url": url, "threshold": 0.5, "token": TOKEN});
+    json!({"rules": [
+        rule("manners", "flag", json!({"kind": "words", "words": ["darn"]})),
+        rule("scams", "delete", json!({"kind": "words", "words": ["scam"]})),
+        rule("links", "hold", json!({"kind": "links", "deny": ["evil.example"]})),
+        rule("flood", "delete", json!({"kind": "rate", "messages": 10, "window_s": 3_600})),
+        rule("model", "hold", model),
+    ]})
+}
+
+/// Returns the seq of the released message.
+async fn a_held_message_is_released_once(ann: &User, group: &str) -> u64 {
+    let held = ann.say(group, LINK).await;
+    ann.until_deleted(group, held).await;
+    let report = until_reported(ann, group, held).await;
+    assert_eq!([&report["state"], &report["verdict"]], ["open", "hold"]);
+
+    // The sender cannot release it by taking the name of a release.
+    let forged = format!("released-{}", text(&report["report_id"]));
+    assert_eq!(ann.send_as(group, &forged, LINK).await.body["seq"], held + 1);
+    ann.until_deleted(group, held + 1).await;
+
+    let report = until_reported(ann, group, held + 1).await;
+    for _ in 0..2 {
+        assert_eq!(ann.act(&report, "release").await.body["state"], "resolved");
+    }
+    assert_eq!(ann.message(group, held + 2).await["body"], LINK);
+    assert_eq!(ann.message(group, held + 3).await, Value::Null);
+    held + 2
+}
+
+async fn a_flood_is_cut(ann: &User) {
+    let group = ann.group(&[]).await;
+    // More than twice the rate: a takeover starts the count anew.
+    for _ in 0..22 {
+        ann.say(&group, "hi").await;
+    }
+    eventually("a verdict on the flood", || async {
+        ann.reports("").await.into_iter().find(|report| report["reason"] == "flood")
+    })
+    .await;
+    assert_eq!(ann.message(&group, 10).await["body"], "hi");
+}
+
+async fn until_reported(moderator: &User, group: &str, seq: u64) -> Value {
+    eventually(&format!("a report of {seq}"), || async {
+        let mut reports = moderator.reports("").await.into_iter();
+        reports.find(|report| report["conversation_id"] == group && report["seq"] == seq)
+    })
+    .await
+}

@@ -1,0 +1,81 @@
+//! A suspension holds at every edge, also after a crash and without a region.
+
+use hearth_stories::eventually;
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use serde_json::{Value, json};
+
+use super::{REPORTS, User, text};
+
+const SUSPENSIONS: &str = "/v1/moderation/suspensions";
+const TOLD: &str = "you are suspended: threats";
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_suspended_user_is_out_at_every_edge_until_it_is_lifted() {
+    let mut mesh = Mesh::with_services("");
+    let [ann, mal] = ["ann", "mal"].map(|name| User::new(&mesh, "demo", name, &[]));
+    let namesake = User::new(&mesh, "demo-eu", "mal", &[]);
+    let moderator = User::new(&mesh, "demo", "mod", &["moderator"]);
+    let group = ann.group(&["mal"]).await;
+    let report = ann.report(&group, mal.say(&group, "a threat").await).await.body;
+    let (mut sessions, mut others) = (Vec::new(), Vec::new());
+    for region in mesh.regions() {
+        sessions.push(Socket::session(&mesh.edge(&region), &mal.token).await);
+    }
+    for user in [&ann, &namesake] {
+        others.push(Socket::session(&user.edge, &user.token).await);
+    }
+
+    let path = format!("{REPORTS}/{}", text(&report["report_id"]));
+    moderator.must("POST", &path, json!({"action": "suspend_user", "reason": "threats"})).await;
+    for (region, mut session) in mesh.regions().iter().zip(sessions) {
+        let error = session.next_of("error").await;
+        assert_eq!([&error["payload"]["code"], &error["payload"]["message"]], ["forbidden", TOLD]);
+        assert_eq!(session.until_closed().await, Some(4003));
+        is_out(&mal.at(&mesh, region), &group).await;
+    }
+    for mut session in others {
+        session.send(json!({"type": "ping", "payload": {}})).await.unwrap();
+        session.next_of("pong").await;
+    }
+
+    mesh.kill_9();
+    mesh.start();
+    for region in mesh.regions() {
+        until_status(&mal.at(&mesh, &region), 403).await;
+    }
+    mesh.must(&["region", "kill", "eu-west"]);
+    let [ann, mal] = [ann, mal].map(|user| user.at(&mesh, "us-east"));
+    is_out(&mal, &group).await;
+    assert_eq!(ann.say(&group, "quiet here").await, 2);
+
+    let moderator = moderator.at(&mesh, "ap-south");
+    assert_eq!(moderator.list(SUSPENSIONS, "suspensions").await[0]["user_id"], "mal");
+    let path = format!("{SUSPENSIONS}/mal");
+    moderator.must("DELETE", &path, Value::Null).await;
+    until_status(&mal, 200).await;
+    assert_eq!(mal.say(&group, "sorry").await, 3);
+
+    moderator.must("PUT", &path, json!({"reason": "again", "duration_s": 3_600})).await;
+    until_status(&mal, 403).await;
+    moderator.must("PUT", &path, json!({"reason": "again", "duration_s": 3})).await;
+    until_status(&mal, 200).await;
+    moderator.until_audited(&["report.suspend_user", "user.suspend", "user.reinstate"]).await;
+}
+
+async fn is_out(user: &User, group: &str) {
+    let refused = user.send_as(group, "refused", "let me in").await;
+    assert_eq!([&refused.body["code"], &refused.body["detail"]], ["forbidden", TOLD]);
+    let refused = Socket::open(&user.edge, &user.token).await.err().expect("no upgrade");
+    assert_eq!((refused.status, text(&refused.body["detail"])), (403, TOLD.to_owned()));
+    for (method, path) in [("POST", "/v1/ws/token"), ("GET", "/v1/poll"), ("POST", "/v1/reports")] {
+        assert_eq!(user.ask(method, path, Value::Null).await.body["detail"], TOLD, "{path}");
+    }
+}
+
+async fn until_status(user: &User, status: u16) {
+    eventually(&format!("the status {status}"), || async {
+        (user.ask("GET", "/v1/limits", Value::Null).await.status == status).then_some(())
+    })
+    .await;
+}
