@@ -2793,13 +2793,12 @@ components:
         duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
     Suspension:
       type: object
-      required: [user_id, reason, by, ts_ms, permanent]
+      required: [user_id, reason, by, ts_ms]
       properties:
         user_id: { type: string }
         reason: { type: string }
         by: { type: string }
         ts_ms: { type: integer }
-        permanent: { type: boolean }
         until_ms: { type: integer }
     SuspensionList:
       type: object

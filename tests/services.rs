@@ -2,6 +2,9 @@
 
 #![allow(clippy::unwrap_used)]
 
+// The SDK's example, which a story runs, knows it by this name.
+extern crate client as hearth_client;
+
 #[path = "services/export.rs"]
 mod export;
 #[path = "services/hooks.rs"]

@@ -2,8 +2,9 @@
 //! [route](crate::route) as the frames of sessions, to the home of the conversation. Bodies are
 //! `wire::client::http`; every error is a [problem](problem).
 
+pub(crate) mod bots;
 pub(crate) mod browsers;
-pub(crate) mod changes;
+mod changes;
 mod config;
 pub(crate) mod conversations;
 pub(crate) mod devices;

@@ -3,6 +3,7 @@
 //! looked at before its token is, and nothing is upgraded before everything is.
 
 pub(crate) mod addresses;
+pub(crate) mod bots;
 mod client;
 pub(crate) mod connections;
 #[cfg(fuzzing)]
@@ -111,6 +112,9 @@ pub(crate) async fn admit(
     }
     if endpoint == Endpoint::Api {
         shared.rates.take(&actor(&claims), Asked::Request)?;
+    }
+    if claims.user.is_bot() {
+        Box::pin(shared.bots.check(&actor(&claims))).await?;
     }
     standing::check(shared, &claims.tenant, &claims.user).await?;
     Ok(claims)
@@ -272,7 +276,11 @@ pub(crate) fn session(shared: &Shared, claims: auth::Claims, name: (u64, u64)) -
     let account = shared.route.outboxes.account(&actor);
     let vouched = (expires_ms, signed_by);
     tracing::debug!(session = name.0, "session started");
-    Arc::new(Session::new(name, actor, vouched, shared.now_ms(), account))
+    let session = Arc::new(Session::new(name, actor, vouched, shared.now_ms(), account));
+    if session.actor.user.is_bot() {
+        shared.tasks.spawn_until_stop("bot", shared.bots.clone().watch(Arc::downgrade(&session)));
+    }
+    session
 }
 
 /// From the upgrade on the connection is a session: a task of its own, which does not carry what

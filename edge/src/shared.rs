@@ -14,6 +14,7 @@ use wire::{ConversationId, ErrorCode, NodeId, TenantId};
 
 use crate::backfill::flights::Flights;
 use crate::gate::addresses::Addresses;
+use crate::gate::bots::Bots;
 use crate::gate::issuers::Issuers;
 use crate::gate::proxies::Proxies;
 use crate::gate::spent::SpentTokens;
@@ -73,6 +74,8 @@ pub(crate) struct Shared {
     pub(crate) plain: Arc<Semaphore>,
     /// What it leaves undone now.
     pub(crate) shedding: Arc<Shedding>,
+    /// Which bots still exist.
+    pub(crate) bots: Arc<Bots>,
     /// The sessions between their upgrade and `hello`.
     pub(crate) starts: Arc<Starts>,
     /// The stream tokens that have opened a session, while they last.
@@ -117,6 +120,7 @@ impl Shared {
         Self {
             region_name: world.region_name(node.region),
             region: Arc::new(Region::new(&node, &world, &regional)),
+            bots: Arc::new(Bots::new(world.clone(), route.mesh.clone())),
             rates: Rates::new(&world),
             places: Arc::default(),
             suspensions: Suspensions::default(),

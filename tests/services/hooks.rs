@@ -1,1 +1,99 @@
-//! Stories of hooks.
+//! Webhooks and bots. The reference library of Standard Webhooks verifies every delivery.
+
+#[path = "hooks/bots.rs"]
+mod bots;
+#[path = "hooks/incoming.rs"]
+mod incoming;
+#[path = "hooks/outages.rs"]
+mod outages;
+#[path = "hooks/outgoing.rs"]
+mod outgoing;
+#[path = "hooks/receiver.rs"]
+mod receiver;
+
+use hearth_stories::eventually;
+use hearth_stories::http::{self, Answer};
+use hearth_stories::mesh::Mesh;
+use serde_json::{Value, json};
+
+/// A user at an edge.
+#[derive(Clone)]
+struct User {
+    edge: String,
+    token: String,
+}
+
+impl User {
+    fn new(mesh: &Mesh, tenant: &str, name: &str, roles: &[&str]) -> Self {
+        Self { edge: mesh.edge("eu-west"), token: mesh.token_with_roles(tenant, name, roles) }
+    }
+
+    fn at(&self, mesh: &Mesh, region: &str) -> Self {
+        Self { edge: mesh.edge(region), token: self.token.clone() }
+    }
+
+    /// Asks again while the mesh is busy or fails over.
+    async fn ask(&self, method: &str, path: &str, body: Value) -> Answer {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        eventually(path, || async {
+            let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            answer.await.ok().filter(|answer| answer.status != 503)
+        })
+        .await
+    }
+
+    async fn must(&self, method: &str, path: &str, body: Value) -> Value {
+        let answer = self.ask(method, path, body).await;
+        assert!(answer.status < 300, "{method} {path}: {answer:?}");
+        answer.body
+    }
+
+    async fn get(&self, path: &str) -> Value {
+        self.must("GET", path, Value::Null).await
+    }
+
+    async fn group(&self, members: &[&str]) -> String {
+        let group = self.must("POST", "/v1/groups", json!({"name": "g", "members": members})).await;
+        text(&group["conversation_id"])
+    }
+
+    async fn say(&self, conversation: &str, body: &str) {
+        let id = rand::random::<u64>().to_string();
+        let message = json!({"conversation_id": conversation, "client_msg_id": id, "body": body});
+        self.must("POST", "/v1/messages", message).await;
+    }
+
+    /// The first page of history, as of this change or later.
+    async fn history(&self, conversation: &str, ver: u64) -> Vec<Value> {
+        let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
+        self.get(&path).await["messages"].as_array().unwrap().clone()
+    }
+}
+
+fn text(value: &Value) -> String {
+    value.as_str().unwrap_or_else(|| panic!("no text: {value}")).to_owned()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn programs_speak_and_listen_without_any_set_up() {
+    let Some(receiver) = receiver::Receiver::start().await else { return };
+    let mesh = Mesh::up();
+    incoming::a_hook_posts_until_it_is_deleted(&mesh).await;
+    outgoing::a_subscriber_gets_what_a_session_gets(&mesh, &receiver).await;
+    outgoing::nobody_hears_more_than_they_may(&mesh, &receiver).await;
+    outgoing::private_addresses_and_garbage_are_refused(&mesh).await;
+    bots::a_bot_works_at_every_edge_until_it_is_deleted(&mesh, &receiver).await;
+    bots::the_example_of_each_sdk_answers(&mesh).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn hooks_keep_to_their_limits_and_their_zone() {
+    let Some(receiver) = receiver::Receiver::start().await else { return };
+    let mut mesh = Mesh::with_services(
+        "hooks = { posts_per_minute = 5, retry_window_s = 0 }\negress.zones.eu = ['127.0.0.1']",
+    );
+    outgoing::a_suspension_stops_hooks_and_pauses_subscriptions(&mesh, &receiver).await;
+    incoming::a_flood_is_refused(&mesh).await;
+    outages::given_up_events_are_listed_and_410_disables(&mesh, &receiver).await;
+    outgoing::a_pinned_tenant_leaves_nothing_outside_its_zone(&mut mesh, &receiver).await;
+}

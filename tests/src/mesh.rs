@@ -185,6 +185,17 @@ impl Mesh {
         self.dir.path()
     }
 
+    /// The regions in whose folders a file holds this text.
+    #[must_use]
+    pub fn regions_holding(&self, text: &str) -> Vec<String> {
+        let holds = |region: &String| {
+            let mut grep = Command::new("grep");
+            grep.args(["-rqF", "--", text]).arg(self.dir().join(region));
+            grep.status().expect("grep runs").success()
+        };
+        self.regions().into_iter().filter(holds).collect()
+    }
+
     /// The URL of a region's edge.
     #[must_use]
     pub fn edge(&self, region: &str) -> String {

@@ -1,8 +1,114 @@
-//! The hooks service.
+//! How other programs speak and listen: webhooks and bots. See `docs/hooks.md`.
+//!
+//! | module | what |
+//! |---|---|
+//! | `incoming` | a POST to a secret URL becomes a message |
+//! | `outgoing` | a committed change becomes a signed POST to a subscriber |
+//! | `bots` | users whose tokens the mesh itself signs |
+//!
+//! No receiver ever holds up a shard's cursor. URLs, secrets and bodies are never logged.
 
-#[derive(Clone, Debug, Default, serde::Deserialize)]
-pub struct Config {}
+mod bots;
+mod incoming;
+mod names;
+mod outgoing;
+mod suspended;
 
-pub async fn start(_: service::Site, _: Config) -> Result<service::Service, service::StartError> {
-    Ok(service::Service::new())
+use std::num::{NonZeroU32, NonZeroU64};
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde::Deserialize;
+use service::{Call, Handler, Reply, Service, Site, StartError};
+use wire::ErrorCode;
+use wire::command::{Actor, Refusal};
+
+use incoming::Incoming;
+use outgoing::{Dispatcher, Outgoing};
+
+/// The role that manages bots and subscriptions to a whole tenant.
+const ADMIN: &[&str] = &["tenant_admin"];
+
+/// The section `[hooks]` of `services.toml`.
+#[derive(Clone, Debug, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Posts of one incoming hook in a minute, at one node.
+    pub posts_per_minute: NonZeroU32,
+    /// The longest pause between two attempts of a delivery.
+    pub retry_pause_ms_max: NonZeroU64,
+    /// An older event becomes a dead letter when an attempt fails.
+    pub retry_window_s: u64,
+}
+
+impl Default for Config {
+    fn default() -> Self {
+        Self {
+            posts_per_minute: NonZeroU32::new(100).expect("it is not zero"),
+            retry_pause_ms_max: NonZeroU64::new(300_000).expect("it is not zero"),
+            retry_window_s: 24 * 3_600,
+        }
+    }
+}
+
+/// Starts the service.
+///
+/// # Errors
+/// Never: every config that parses is valid.
+pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {
+    let incoming = Incoming::new(site.clone(), config.posts_per_minute);
+    let outgoing = Arc::new(Outgoing::new(site.clone(), &config));
+    let hooks = Hooks { site, incoming, outgoing: outgoing.clone() };
+    Ok(Service::new().consumer(move || Dispatcher::new(outgoing.clone())).handler(hooks))
+}
+
+struct Hooks {
+    site: Site,
+    incoming: Incoming,
+    outgoing: Arc<Outgoing>,
+}
+
+#[async_trait]
+impl Handler for Hooks {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        match call.operation() {
+            "create_hook" => self.incoming.create(call).await,
+            "hooks" => self.incoming.list(call).await,
+            "delete_hook" => self.incoming.delete(call).await,
+            "post" => self.incoming.post(call).await,
+            "subscribe" => self.outgoing.subscribe(call).await,
+            "subscriptions" => self.outgoing.list(call).await,
+            "unsubscribe" => self.outgoing.unsubscribe(call).await,
+            "test" => self.outgoing.test(call).await,
+            "dead_letters" => self.outgoing.dead_letters(call).await,
+            "create_bot" => bots::create(&self.site, call).await,
+            "bots" => bots::list(&self.site, call).await,
+            "delete_bot" => bots::delete(&self.site, &self.outgoing, call).await,
+            "check_bot" => bots::check(&self.site, &call.actor()?).await.map(|()| Reply::empty()),
+            _ => Err(call.unknown()),
+        }
+    }
+}
+
+/// Records what is already done. A failure must not swallow a reply whose secret is shown once.
+async fn audit(site: &Site, by: &Actor, action: &str, detail: serde_json::Value) {
+    if let Err(refusal) = service::audit::record(site, by, action, detail).await {
+        tracing::error!(tenant = %by.tenant, action, %refusal, "audit entry lost, the action stands");
+    }
+}
+
+fn bad_request(message: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::BadRequest, message)
+}
+
+fn not_found(what: &str) -> Refusal {
+    Refusal::new(ErrorCode::NotFound, format!("no such {what}"))
+}
+
+fn over_quota(most: usize, what: &str) -> Refusal {
+    Refusal::new(ErrorCode::QuotaExceeded, format!("at most {most} {what}"))
+}
+
+fn unexpected_answer() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "the owner gave an answer of another kind")
 }

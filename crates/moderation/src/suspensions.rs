@@ -32,7 +32,7 @@ pub(crate) async fn suspend(
     let (by, ts_ms) = (moderator.user.clone(), unix_ms());
     let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
     let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
-    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms, permanent: false };
+    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
     Suspensions::of(site, &moderator.tenant).suspend(&suspension).await?;
     audit::record(site, moderator, "user.suspend", detail).await?;
     Ok(suspension)

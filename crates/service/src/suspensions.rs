@@ -3,7 +3,7 @@
 
 use serde::{Deserialize, Serialize};
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{TenantId, UserId};
 
 use crate::site::Site;
 use crate::table::Table;
@@ -21,8 +21,6 @@ pub struct Suspension {
     /// None: until it is lifted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
-    /// Nobody can lift or shorten it. It revokes the token of a deleted bot.
-    pub permanent: bool,
 }
 
 impl Suspension {
@@ -32,7 +30,7 @@ impl Suspension {
     }
 }
 
-/// Its methods fail as those of [`Table`] do. A change of a permanent suspension is a `conflict`.
+/// Its methods fail as those of [`Table`] do.
 pub struct Suspensions(Table);
 
 impl Suspensions {
@@ -61,13 +59,8 @@ impl Suspensions {
     }
 
     async fn replace(&self, user: &UserId, new: Option<&Suspension>) -> Result<(), Refusal> {
-        let change = |old: Option<Suspension>| {
-            if old.is_some_and(|old| old.permanent) && !new.is_some_and(|new| new.permanent) {
-                return Err(Refusal::new(ErrorCode::Conflict, "this suspension is permanent"));
-            }
-            Ok(new.cloned())
-        };
-        Box::pin(self.0.update(&format!("{USER_PREFIX}{user}"), change)).await?;
+        let key = format!("{USER_PREFIX}{user}");
+        Box::pin(self.0.update::<Suspension>(&key, |_| Ok(new.cloned()))).await?;
         self.0.put(VERSION_KEY, &rand::random::<u64>()).await
     }
 }

@@ -10,9 +10,9 @@ use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt as _};
 use http::request::Parts;
 use shard_client::calls::{self, Body};
-use wire::ErrorCode;
 use wire::command::Refusal;
 use wire::service::{CallHead, Caller, locate};
+use wire::{ErrorCode, TenantId};
 
 use super::extract;
 use super::problem::Refused;
@@ -28,6 +28,9 @@ const HEADERS: [&str; 5] =
 /// The longest reply that does not stream.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
+/// Turns the body of a service's reply into the client's. None: it is malformed.
+type Rewrite = fn(&Shared, &TenantId, &[u8]) -> Option<Vec<u8>>;
+
 /// The handler of a route that a service answers.
 #[derive(Clone, Copy)]
 pub(super) struct Forward {
@@ -35,10 +38,11 @@ pub(super) struct Forward {
     operation: &'static str,
     has_token: bool,
     is_streaming: bool,
+    rewrite: Option<Rewrite>,
 }
 
 pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward {
-    Forward { service, operation, has_token: true, is_streaming: false }
+    Forward { service, operation, has_token: true, is_streaming: false, rewrite: None }
 }
 
 impl Forward {
@@ -53,10 +57,15 @@ impl Forward {
         Self { is_streaming: true, ..self }
     }
 
+    /// The edge adds to the reply what only it can make.
+    pub(super) fn rewritten(self, rewrite: Rewrite) -> Self {
+        Self { rewrite: Some(rewrite), ..self }
+    }
+
     async fn answer(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
         let head = self.admit(&mut parts, &shared).await?;
-        let pace = shared.limits.body_pace();
+        let (tenant, pace) = (head.tenant.clone(), shared.limits.body_pace());
         let body = if self.is_streaming {
             paced(body, pace)
         } else {
@@ -67,7 +76,11 @@ impl Forward {
         let body = if self.is_streaming {
             axum::body::Body::from_stream(reply.body)
         } else {
-            calls::read(&mut reply.body, REPLY_BYTES_MAX).await?.into()
+            let body = calls::read(&mut reply.body, REPLY_BYTES_MAX).await?;
+            match self.rewrite {
+                Some(rewrite) => rewrite(&shared, &tenant, &body).ok_or_else(internal)?.into(),
+                None => body.into(),
+            }
         };
         let response = Response::builder().status(reply.status);
         let response =

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{delete, get, post, put};
 
+use super::bots;
 use super::forward::forward;
 use crate::shared::Shared;
 
@@ -46,10 +47,13 @@ fn hooks() -> Routes {
         .route("/v1/conversations/{id}/hooks", post(to("create_hook")).get(to("hooks")))
         .route("/v1/conversations/{id}/hooks/{hook_id}", delete(to("delete_hook")))
         .route("/v1/hooks/{secret}", post(to("post").without_token()))
+        .route("/v1/hooks/{secret}/{format}", post(to("post").without_token()))
         .route("/v1/subscriptions", post(to("subscribe")).get(to("subscriptions")))
         .route("/v1/subscriptions/{id}", delete(to("unsubscribe")))
         .route("/v1/subscriptions/{id}/test", post(to("test")))
-        .route("/v1/bots", post(to("create_bot")))
+        .route("/v1/subscriptions/{id}/dead-letters", get(to("dead_letters")))
+        .route("/v1/bots", post(to("create_bot").rewritten(bots::with_token)).get(to("bots")))
+        .route("/v1/bots/{user}", delete(to("delete_bot")))
 }
 
 fn moderation() -> Routes {

@@ -1,0 +1,38 @@
+//! A bot that answers `!echo TEXT` in every conversation it is added to.
+//!
+//! `EDGE=URL TOKEN=BOT-TOKEN cargo run -p hearth-client --example bot`. See `docs/hooks.md`.
+
+use std::env;
+use std::error::Error;
+use std::sync::Arc;
+
+use hearth_client::{Client, Event, Options, fixed, fixed_token};
+use wire::client::MessageContent;
+
+type Outcome = Result<(), Box<dyn Error + Send + Sync>>;
+
+#[tokio::main]
+async fn main() -> Outcome {
+    run(env::var("EDGE")?, env::var("TOKEN")?).await
+}
+
+pub(crate) async fn run(edge: String, token: String) -> Outcome {
+    let options = Options::new(Arc::new(net::OsNet), fixed(vec![edge]), fixed_token(token));
+    let (client, mut events) = Client::connect(options);
+    while let Some(event) = events.next().await {
+        let Event::Message { conversation, message } = event else { continue };
+        // Two bots must not answer each other for ever.
+        if !message.bot
+            && let Some(text) = message.content.body.strip_prefix("!echo ")
+        {
+            // The id comes from the question, so two copies of the bot answer once.
+            let id = format!("re-{}", message.message_id).parse()?;
+            let answer =
+                MessageContent { reply_to: Some(message.seq), ..MessageContent::text(text) };
+            if let Err(error) = client.queue(conversation, id, answer).await {
+                eprintln!("not answered: {error}");
+            }
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,128 @@
+//! The durable place of a running delivery. While it is stored, the shard's next owner resumes there.
+//!
+//! Cursors come and go, and a table never frees a key. So they share 4,096 keys by hash.
+
+use serde::{Deserialize, Serialize};
+use service::{Site, Table};
+use wire::command::Refusal;
+use wire::{ConversationId, ShardId, TenantId};
+
+use crate::names;
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Cursor {
+    pub(super) subscription: String,
+    pub(super) conversation: ConversationId,
+    /// Its dispatcher runs the delivery. After a move, two shards may each have a cursor.
+    pub(super) shard: ShardId,
+    /// Drawn by each delivery. One that was replaced can no longer move or remove the cursor.
+    pub(super) holder: u32,
+    /// All changes up to this one are done.
+    pub(super) ver: u64,
+}
+
+/// A change of the cursors under one key.
+pub(super) type Write = fn(&Cursor, &mut Vec<Cursor>);
+
+impl Cursor {
+    pub(super) async fn all(site: &Site, tenant: &TenantId) -> Result<Vec<Self>, Refusal> {
+        let entries = table(site, tenant).list::<Vec<Self>>("").await?;
+        Ok(entries.into_iter().flat_map(|(_, cursors)| cursors).collect())
+    }
+
+    /// Returns the `ver` that is stored for this shard afterwards.
+    pub(super) async fn store(
+        &self,
+        site: &Site,
+        tenant: &TenantId,
+        write: Write,
+    ) -> Result<Option<u64>, Refusal> {
+        let hash = names::hash(&format!("{}.{}", self.subscription, self.conversation));
+        let update = |stored: Option<Vec<Self>>| {
+            let mut cursors = stored.unwrap_or_default();
+            write(self, &mut cursors);
+            Ok((!cursors.is_empty()).then_some(cursors))
+        };
+        let stored = table(site, tenant).update(&hash[..3], update).await?;
+        Ok(stored.iter().flatten().find(|other| self.replaces(other)).map(|own| own.ver))
+    }
+
+    /// Takes over at the lowest cursor of any shard, so that no event overtakes an earlier one.
+    pub(super) fn claim(&self, stored: &mut Vec<Self>) {
+        let others = stored.iter().filter(|other| self.has_events_of(other));
+        let ver = others.map(|other| other.ver).fold(self.ver, u64::min);
+        stored.retain(|other| !self.replaces(other));
+        stored.push(Self { ver, ..self.clone() });
+    }
+
+    pub(super) fn advance(&self, stored: &mut Vec<Self>) {
+        self.release(stored);
+        if !stored.iter().any(|other| self.replaces(other)) {
+            stored.push(self.clone());
+        }
+    }
+
+    pub(super) fn release(&self, stored: &mut Vec<Self>) {
+        stored.retain(|other| !self.replaces(other) || other.holder != self.holder);
+    }
+
+    fn has_events_of(&self, other: &Self) -> bool {
+        self.subscription == other.subscription && self.conversation == other.conversation
+    }
+
+    fn replaces(&self, other: &Self) -> bool {
+        self.has_events_of(other) && self.shard == other.shard
+    }
+}
+
+fn table(site: &Site, tenant: &TenantId) -> Table {
+    site.table(tenant, "hooks/cursors")
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{ConversationKind, Durability, RegionId, ZoneId};
+
+    use super::*;
+
+    fn cursor(n: u16, holder: u32, ver: u64) -> Cursor {
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
+        Cursor {
+            subscription: "a".into(),
+            conversation,
+            shard: ShardId { n, ..shard },
+            holder,
+            ver,
+        }
+    }
+
+    #[test]
+    fn a_replaced_delivery_neither_moves_nor_removes_the_cursor() {
+        let mut stored = vec![cursor(0, 1, 5)];
+        cursor(0, 2, 9).claim(&mut stored);
+        cursor(0, 1, 7).advance(&mut stored);
+        cursor(0, 1, 7).release(&mut stored);
+        assert_eq!(stored, [cursor(0, 2, 5)]);
+        cursor(0, 2, 9).advance(&mut stored);
+        assert_eq!(stored, [cursor(0, 2, 9)]);
+        cursor(0, 2, 9).release(&mut stored);
+        assert_eq!(stored, []);
+    }
+
+    #[test]
+    fn after_a_move_the_new_shard_begins_with_the_backlog_of_the_old_one() {
+        let unrelated = Cursor { subscription: "b".into(), ..cursor(1, 3, 1) };
+        let mut stored = vec![unrelated.clone(), cursor(0, 1, 5)];
+        cursor(1, 2, 9).claim(&mut stored);
+        assert_eq!(stored, [unrelated, cursor(0, 1, 5), cursor(1, 2, 5)]);
+    }
+
+    #[test]
+    fn after_a_fork_the_cursor_steps_back() {
+        let mut stored = vec![cursor(0, 1, 9)];
+        cursor(0, 2, 6).claim(&mut stored);
+        assert_eq!(stored, [cursor(0, 2, 6)]);
+    }
+}

@@ -1,0 +1,57 @@
+//! Events that were given up. The list holds their places, never their content.
+
+use serde::{Deserialize, Serialize};
+use service::{Site, Table};
+use wire::command::Refusal;
+use wire::{ConversationId, TenantId};
+
+use super::subscriptions::Subscription;
+use crate::names;
+
+/// Entries of one subscription. When full, the oldest goes.
+const ENTRIES_MAX: usize = 200;
+
+/// Consecutive events of one conversation, and how the last attempt ended.
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct DeadLetter {
+    pub(super) conversation_id: ConversationId,
+    pub(super) from_ver: u64,
+    pub(super) to_ver: u64,
+    pub(super) failed_ms: u64,
+    pub(super) status: Option<u16>,
+    pub(super) error: String,
+}
+
+/// The list of one subscription, oldest first.
+pub(super) struct DeadLetters<'a> {
+    table: Table,
+    key: &'a str,
+}
+
+impl<'a> DeadLetters<'a> {
+    pub(super) fn of(site: &Site, tenant: &TenantId, subscription: &'a Subscription) -> Self {
+        let name = format!("hooks/dead/{}", names::hash(subscription.owner.as_str()));
+        Self { table: site.table(tenant, &name), key: &subscription.id }
+    }
+
+    pub(super) async fn list(&self) -> Result<Vec<DeadLetter>, Refusal> {
+        Ok(self.table.get(self.key).await?.unwrap_or_default())
+    }
+
+    /// It replaces an entry that begins at the same event.
+    pub(super) async fn add(&self, letter: &DeadLetter) -> Result<(), Refusal> {
+        let start = |letter: &DeadLetter| (letter.conversation_id, letter.from_ver);
+        let add = |stored: Option<Vec<DeadLetter>>| {
+            let mut letters = stored.unwrap_or_default();
+            letters.retain(|other| start(other) != start(letter));
+            letters.push(letter.clone());
+            letters.drain(..letters.len().saturating_sub(ENTRIES_MAX));
+            Ok(Some(letters))
+        };
+        self.table.update(self.key, add).await.map(drop)
+    }
+
+    pub(super) async fn clear(&self) -> Result<(), Refusal> {
+        self.table.delete(self.key).await
+    }
+}

@@ -1,0 +1,88 @@
+//! A change as a subscriber gets it: the envelope that a member's session would get.
+
+use conversation::channel;
+use serde::{Deserialize, Serialize};
+use wire::ConversationKind;
+use wire::change::{Change, Event};
+use wire::client::Envelope;
+use wire::client::event::{
+    DeletedPayload, EditedPayload, MessagePayload, ReactionPayload, UpdatedPayload,
+};
+
+use crate::names;
+
+/// What a subscription may ask for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(super) enum EventType {
+    #[serde(rename = "message.new")]
+    New,
+    #[serde(rename = "message.edited")]
+    Edited,
+    #[serde(rename = "message.deleted")]
+    Deleted,
+    #[serde(rename = "reaction")]
+    Reaction,
+    #[serde(rename = "conversation.updated")]
+    Updated,
+}
+
+impl EventType {
+    /// None for a change that no subscriber hears of.
+    pub(super) fn of(change: &Change) -> Option<Self> {
+        let is_channel = change.conversation.kind == ConversationKind::Channel;
+        match &change.event {
+            Event::Message(_) => Some(Self::New),
+            Event::Revised(revised) if revised.message.is_deleted() => Some(Self::Deleted),
+            Event::Revised(_) => Some(Self::Edited),
+            Event::Reacted(reacted) => {
+                (!is_channel || channel::announces_reaction(reacted)).then_some(Self::Reaction)
+            }
+            Event::MembersChanged(changed) => {
+                (!is_channel || channel::announces_members(changed)).then_some(Self::Updated)
+            }
+            Event::SettingsChanged(_) | Event::Pinned(_) => Some(Self::Updated),
+            Event::Created(_)
+            | Event::InvitesChanged(_)
+            | Event::MovedOut(_)
+            | Event::MovedIn(_)
+            | Event::Joined(_)
+            | Event::Left(_)
+            | Event::Active(_)
+            | Event::ProfileChanged(_)
+            | Event::Blocked(_)
+            | Event::Configured(_)
+            | Event::Listed(_)
+            | Event::Stored(_)
+            | Event::Unknown(_) => None,
+        }
+    }
+}
+
+/// The `webhook-id`, the same in every attempt. After the loss of a region a `ver` may name another
+/// change, so the epoch is part of it.
+pub(super) fn id(subscription: &str, change: &Change) -> String {
+    let Change { conversation, epoch, ver, .. } = change;
+    format!("evt_{}", names::hash(&format!("{subscription}.{conversation}.{}.{ver}", epoch.0)))
+}
+
+/// The body for a change that has an [`EventType`].
+pub(super) fn body(change: &Change) -> String {
+    if let Event::Message(message) = &change.event {
+        envelope(change, "message.new", MessagePayload::new(change, message))
+    } else if let Event::Revised(revised) = &change.event {
+        match revised.message.revision.as_ref().filter(|revision| revision.deleted) {
+            Some(it) => {
+                envelope(change, "message.deleted", DeletedPayload::new(change, revised, it))
+            }
+            None => envelope(change, "message.edited", EditedPayload::new(change, revised)),
+        }
+    } else if let Event::Reacted(reacted) = &change.event {
+        envelope(change, "reaction", ReactionPayload::new(change, reacted))
+    } else {
+        envelope(change, "conversation.updated", UpdatedPayload::new(change))
+    }
+}
+
+fn envelope(change: &Change, kind: &str, payload: impl Serialize) -> String {
+    Envelope::of_change(change, kind, payload).to_json()
+}

@@ -1,0 +1,19 @@
+// A bot that answers `!echo TEXT` in every conversation it is added to.
+// `EDGE=URL TOKEN=BOT-TOKEN node sdk/typescript/examples/bot.js`. See docs/hooks.md.
+
+import process from "node:process";
+import { Client } from "@hearth/client";
+import WebSocket from "ws"; // Only Node 20 lacks its own.
+
+const client = new Client({ edges: [process.env.EDGE], token: () => process.env.TOKEN, WebSocket });
+
+for await (const { type, conversation, payload } of client.events()) {
+  // Two bots must not answer each other for ever.
+  if (type !== "message" || payload.bot) continue;
+  const [, body] = payload.body.match(/^!echo (.+)/s) ?? [];
+  if (!body) continue;
+  // The id comes from the question, so two copies of the bot answer once.
+  const id = `re-${payload.message_id}`;
+  const sent = client.send(conversation, { body, reply_to: payload.seq }, { id });
+  sent.acked.catch(() => client.discard(id));
+}

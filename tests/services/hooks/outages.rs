@@ -1,0 +1,82 @@
+//! Receivers and nodes fail.
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{eventually, http};
+use serde_json::json;
+
+use super::User;
+use super::receiver::{DOWN, Receiver};
+
+/// More frames than a consumer may keep open.
+const BACKLOG: usize = 270;
+
+/// Each pause here stands for one of five minutes, so twelve attempts stand for an hour.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_receiver_that_was_down_gets_everything_in_order_across_a_crash_and_a_lost_region() {
+    let Some(receiver) = Receiver::start().await else { return };
+    let mut mesh = Mesh::with_services("hooks.retry_pause_ms_max = 200");
+    let ann = User::new(&mesh, "demo", "ann", &[]);
+    let group = ann.group(&[]).await;
+    let subscribe = || receiver.subscribe(&ann, Some(&group));
+    let (healthy, down) = tokio::join!(subscribe(), subscribe());
+    down.answer(DOWN).await;
+    let said: Vec<String> = (0..BACKLOG + 3).map(|n| n.to_string()).collect();
+    for body in &said[..BACKLOG] {
+        ann.say(&group, body).await;
+    }
+    assert_eq!(healthy.bodies(BACKLOG).await, said[..BACKLOG], "the dead one holds up nobody");
+    let attempts =
+        eventually("retries", || async { Some(down.attempts().await).filter(|it| it.len() > 12) });
+    let attempts = attempts.await;
+    assert!(attempts.iter().all(|it| it["id"] == attempts[0]["id"]), "nothing overtakes");
+
+    // No message follows, so only the stored cursor can bring the backlog.
+    eventually("the shard's cursor passes", || async { has_no_lag(&mesh).await.then_some(()) })
+        .await;
+    mesh.kill_9();
+    down.answer(204).await;
+    mesh.start();
+    assert_eq!(down.bodies(BACKLOG).await, said[..BACKLOG]);
+
+    let ann = ann.at(&mesh, "ap-south");
+    down.answer(503).await;
+    ann.say(&group, &said[BACKLOG]).await;
+    let relocate = ["conversation", "move", &group, "--to", "us-east"];
+    eventually("a move", || async { mesh.run(&relocate).status.success().then_some(()) }).await;
+    ann.say(&group, &said[BACKLOG + 1]).await;
+    mesh.must(&["region", "kill", "us-east"]);
+    ann.say(&group, &said[BACKLOG + 2]).await;
+    down.answer(204).await;
+    assert_eq!(down.bodies(said.len()).await, said);
+    assert_eq!(healthy.bodies(said.len()).await, said);
+}
+
+async fn has_no_lag(mesh: &Mesh) -> bool {
+    let metrics = http::request("GET", &mesh.admin("eu-west"), "/metrics", None, "").await.unwrap();
+    let lines = metrics.body.as_str().unwrap().lines();
+    let lags = lines.filter(|line| line.starts_with("hearth_consumer_lag_frames"));
+    let lags: Vec<&str> = lags.filter(|line| line.contains("\"hooks\"")).collect();
+    !lags.is_empty() && lags.iter().all(|line| line.ends_with(" 0"))
+}
+
+/// The mesh gives up after one attempt.
+pub(super) async fn given_up_events_are_listed_and_410_disables(mesh: &Mesh, receiver: &Receiver) {
+    let ann = User::new(mesh, "demo", "ann", &[]);
+    let group = ann.group(&[]).await;
+    let subscriber = receiver.subscribe(&ann, Some(&group)).await;
+    subscriber.answer(500).await;
+    ann.say(&group, "lost").await;
+    let path = format!("{}/dead-letters", subscriber.resource);
+    let first = || async { ann.get(&path).await["dead_letters"].get(0).cloned() };
+    let letter = eventually("a dead letter", first).await;
+    let listed = ["conversation_id", "from_ver", "to_ver", "status"].map(|field| &letter[field]);
+    assert_eq!(json!(listed), json!([group, 2, 2, 500]));
+
+    subscriber.answer(204).await;
+    ann.say(&group, "next").await;
+    let has_next = || async { subscriber.bodies(1).await.pop().filter(|last| last == "next") };
+    eventually("the next event", has_next).await;
+    subscriber.answer(410).await;
+    ann.say(&group, "last").await;
+    subscriber.until_state(&ann, "gone").await;
+}

@@ -1,0 +1,151 @@
+//! Who hears of which changes, and where they may go.
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::socket::Socket;
+use serde_json::{Value, json};
+
+use super::receiver::Receiver;
+use super::{User, incoming};
+
+const EVENTS: [&str; 5] =
+    ["message.new", "message.edited", "reaction", "message.deleted", "conversation.updated"];
+
+pub(super) async fn a_subscriber_gets_what_a_session_gets(mesh: &Mesh, receiver: &Receiver) {
+    let ann = User::new(mesh, "demo", "ann", &[]);
+    let mut session = Socket::session(&ann.edge, &ann.token).await;
+    let group = ann.group(&[]).await;
+    ann.say(&group, "before").await;
+    session.next_where("a message", |frame| frame["payload"]["body"] == "before").await;
+    let far = ann.at(mesh, "ap-south");
+    let (all, reactions) = tokio::join!(
+        receiver.subscribe_to(&far, Some(&group), &EVENTS),
+        receiver.subscribe_to(&ann, Some(&group), &["reaction"]),
+    );
+
+    ann.say(&group, "helo").await;
+    let message = format!("/v1/conversations/{group}/messages/2");
+    ann.must("PATCH", &message, json!({"client_msg_id": "e", "body": "hello"})).await;
+    ann.must("PUT", &format!("{message}/reactions/x"), Value::Null).await;
+    all.events(3).await;
+    ann.must("DELETE", &format!("{message}?client_msg_id=d"), Value::Null).await;
+    ann.must("POST", &format!("/v1/groups/{group}/members"), json!({"add": ["bob"]})).await;
+    let events = all.events(5).await;
+    for (event, kind) in events.iter().zip(EVENTS) {
+        assert_eq!(*event, session.next_of(kind).await);
+    }
+    assert_eq!(reactions.events(1).await, events[2..3]);
+
+    let test = format!("{}/test", all.resource);
+    assert_eq!(ann.must("POST", &test, Value::Null).await["delivered"], true);
+    assert_eq!(all.events(6).await[5]["type"], "subscription.test");
+    all.answer(307).await;
+    let redirected = ann.must("POST", &test, Value::Null).await;
+    assert_eq!(redirected, json!({"delivered": false, "status": 307, "error": "status"}));
+}
+
+pub(super) async fn nobody_hears_more_than_they_may(mesh: &Mesh, receiver: &Receiver) {
+    let [ann, bob, eve] = ["ann", "bob", "eve"].map(|name| User::new(mesh, "demo", name, &[]));
+    let [admin, foreign] =
+        ["demo", "demo-eu"].map(|it| User::new(mesh, it, "root", &["tenant_admin"]));
+    let group = ann.group(&["bob"]).await;
+    for (user, of, code) in [
+        (&ann, None, "forbidden"),
+        (&eve, Some(&group), "not_a_member"),
+        (&foreign, Some(&group), "not_found"),
+    ] {
+        let request = json!({"url": receiver.url, "events": EVENTS, "conversation_id": of});
+        assert_eq!(user.ask("POST", "/v1/subscriptions", request).await.code(), code);
+    }
+    let (of_ann, of_bob, of_tenant, of_foreign) = tokio::join!(
+        receiver.subscribe(&ann, Some(&group)),
+        receiver.subscribe(&bob, Some(&group)),
+        receiver.subscribe(&admin, None),
+        receiver.subscribe(&foreign, None),
+    );
+    for user in [&bob, &foreign] {
+        assert_eq!(of_ann.state(user).await, None);
+        assert_eq!(user.ask("DELETE", &of_ann.resource, Value::Null).await.status, 404);
+    }
+    ann.say(&group, "one").await;
+    tokio::join!(of_ann.events(1), of_bob.events(1));
+
+    ann.must("DELETE", &of_ann.resource, Value::Null).await;
+    bob.must("POST", &format!("/v1/groups/{group}/leave"), Value::Null).await;
+    ann.say(&group, "two").await;
+    foreign.say(&foreign.group(&[]).await, "theirs").await;
+    of_bob.until_state(&bob, "left").await;
+    assert_eq!(of_foreign.bodies(1).await, ["theirs"]);
+    assert_eq!(of_tenant.bodies(2).await, ["one", "two"]);
+    assert_eq!([of_ann.bodies(1).await, of_bob.bodies(1).await], [["one"], ["one"]]);
+}
+
+/// It must be the mesh's first use of hooks: then no node has cached the suspensions.
+pub(super) async fn a_suspension_stops_hooks_and_pauses_subscriptions(
+    mesh: &Mesh,
+    receiver: &Receiver,
+) {
+    let (sam, moderator) =
+        (User::new(mesh, "demo", "sam", &[]), User::new(mesh, "demo", "mod", &["moderator"]));
+    let group = sam.group(&["mod"]).await;
+    let hook = incoming::hook(&sam, &group, "spam").await;
+    let (paused, control) = tokio::join!(
+        receiver.subscribe(&sam, Some(&group)),
+        receiver.subscribe(&moderator, Some(&group)),
+    );
+    let suspension = "/v1/moderation/suspensions/sam";
+    moderator.must("PUT", suspension, json!({"reason": "spam"})).await;
+    moderator.say(&group, "meanwhile").await;
+    control.events(1).await;
+    assert_eq!(incoming::post(&sam.edge, &hook, r#"{"body":"x"}"#).await.code(), "forbidden");
+    assert!(paused.attempts().await.is_empty());
+    moderator.must("DELETE", suspension, Value::Null).await;
+    assert_eq!(paused.bodies(1).await, ["meanwhile"]);
+}
+
+pub(super) async fn private_addresses_and_garbage_are_refused(mesh: &Mesh) {
+    let admin = User::new(mesh, "demo", "root", &["tenant_admin"]);
+    let urls = [
+        "https://169.254.169.254/",
+        "https://10.0.0.1/",
+        "https://[::ffff:192.168.0.1]/",
+        "https://[fd00::1]/",
+        "file:///etc/passwd",
+        "/x",
+        "",
+    ];
+    let urls = urls.map(|url| json!({"url": url, "events": EVENTS}));
+    let events = [json!([]), json!(["typing"]), json!(7)];
+    let events = events.map(|events| json!({"url": "http://127.0.0.1:1/", "events": events}));
+    for request in urls.into_iter().chain(events) {
+        let answer = admin.ask("POST", "/v1/subscriptions", request.clone()).await;
+        assert_eq!(answer.code(), "bad_request", "{request}");
+    }
+}
+
+/// The zone `eu` allows the host 127.0.0.1 alone. Ends the mesh.
+pub(super) async fn a_pinned_tenant_leaves_nothing_outside_its_zone(
+    mesh: &mut Mesh,
+    receiver: &Receiver,
+) {
+    let ann = User::new(mesh, "demo-eu", "ann", &[]);
+    let group = ann.group(&[]).await;
+    let abroad = json!({"url": "http://127.0.0.2:1/", "events": EVENTS, "conversation_id": group});
+    assert_eq!(ann.ask("POST", "/v1/subscriptions", abroad).await.code(), "residency_denied");
+
+    let subscriber = receiver.subscribe(&ann, Some(&group)).await;
+    let (name, said) = ("Pförtner-51d2", "Kronjuwelen-7c3f9a");
+    let (path, body) =
+        (incoming::hook(&ann, &group, name).await, json!({"body": said}).to_string());
+    assert_eq!(incoming::post(&mesh.edge("us-east"), &path, &body).await.code(), "wrong_zone");
+    assert_eq!(incoming::post(&ann.edge, &path, &body).await.status, 200);
+    assert_eq!(subscriber.bodies(1).await, [said]);
+
+    mesh.end();
+    for needle in [name, said, &subscriber.path] {
+        assert_eq!(mesh.regions_holding(needle), ["eu-west"], "{needle}");
+    }
+    assert!(
+        mesh.regions_holding(path.rsplit('.').next().unwrap()).is_empty(),
+        "only its hash rests"
+    );
+}

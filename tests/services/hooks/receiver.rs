@@ -1,0 +1,125 @@
+//! The far end of outgoing webhooks: `receiver.cjs`, in Node.
+
+use std::collections::HashSet;
+use std::path::{Path, PathBuf};
+use std::process::Stdio;
+use std::sync::LazyLock;
+
+use hearth_stories::{eventually, http};
+use serde_json::{Value, json};
+use tokio::io::{AsyncBufReadExt as _, BufReader};
+use tokio::process::{Child, Command};
+
+use super::{User, text};
+
+/// In place of a status: the receiver drops the connection.
+pub(super) const DOWN: u16 = 0;
+
+const PACKAGES: [&str; 3] =
+    ["standardwebhooks@1.1.1", "@stablelib/base64@1.0.1", "fast-sha256@1.3.0"];
+
+/// The folder with the packages. They are fetched once.
+static MODULES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/hooks");
+    std::fs::create_dir_all(&folder).unwrap();
+    let modules = folder.join("node_modules");
+    let mut npm = std::process::Command::new("npm");
+    npm.args(["install", "--ignore-scripts", "--no-audit", "--prefix", "."]).args(PACKAGES);
+    let is_there = modules.join(".package-lock.json").exists()
+        || npm.current_dir(folder).status().is_ok_and(|status| status.success());
+    is_there.then_some(modules)
+});
+
+pub(super) struct Receiver {
+    pub(super) url: String,
+    _process: Child,
+}
+
+/// A subscription, and its own path at the receiver.
+pub(super) struct Subscriber {
+    receiver: String,
+    pub(super) path: String,
+    /// The subscription's path at an edge.
+    pub(super) resource: String,
+}
+
+impl Receiver {
+    pub(super) async fn start() -> Option<Self> {
+        let Some(modules) = &*MODULES else {
+            test_cluster::skip("webhooks need node, and npm to fetch standardwebhooks");
+            return None;
+        };
+        let mut node = Command::new("node");
+        node.args(["--eval", include_str!("receiver.cjs")]).env("NODE_PATH", modules);
+        let mut process = node.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
+        let port = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await;
+        let url = format!("http://127.0.0.1:{}", port.unwrap().expect("its port"));
+        Some(Self { url, _process: process })
+    }
+
+    /// To new messages.
+    pub(super) async fn subscribe(&self, user: &User, conversation: Option<&str>) -> Subscriber {
+        self.subscribe_to(user, conversation, &["message.new"]).await
+    }
+
+    pub(super) async fn subscribe_to(
+        &self,
+        user: &User,
+        conversation: Option<&str>,
+        events: &[&str],
+    ) -> Subscriber {
+        let path = format!("/{:032x}", rand::random::<u128>());
+        let url = format!("{}{path}", self.url);
+        let request = json!({"url": url, "events": events, "conversation_id": conversation});
+        let made = user.must("POST", "/v1/subscriptions", request).await;
+        let resource = format!("/v1/subscriptions/{}", text(&made["subscription_id"]));
+        let subscriber = Subscriber { receiver: self.url.clone(), path, resource };
+        subscriber.set(json!({"secret": made["secret"]})).await;
+        subscriber
+    }
+}
+
+impl Subscriber {
+    async fn set(&self, settings: Value) {
+        http::request("PUT", &self.receiver, &self.path, None, settings.to_string()).await.unwrap();
+    }
+
+    pub(super) async fn answer(&self, status: u16) {
+        self.set(json!({"status": status})).await;
+    }
+
+    pub(super) async fn attempts(&self) -> Vec<Value> {
+        let attempts = http::get(&self.receiver, &self.path, "").await.body;
+        let attempts = attempts.as_array().unwrap().clone();
+        assert!(attempts.iter().all(|it| it["event"].is_object()), "a signature is wrong");
+        attempts
+    }
+
+    /// The accepted events, each `webhook-id` once, as soon as there are at least so many.
+    pub(super) async fn events(&self, count: usize) -> Vec<Value> {
+        eventually(&format!("{count} webhooks"), || async {
+            let (mut attempts, mut seen) = (self.attempts().await, HashSet::new());
+            attempts.retain(|it| it["status"] == 204 && seen.insert(text(&it["id"])));
+            let events: Vec<Value> = attempts.iter().map(|it| it["event"].clone()).collect();
+            (events.len() >= count).then_some(events)
+        })
+        .await
+    }
+
+    pub(super) async fn bodies(&self, count: usize) -> Vec<String> {
+        self.events(count).await.iter().map(|event| text(&event["payload"]["body"])).collect()
+    }
+
+    /// As this user's list shows it; none when it is not listed.
+    pub(super) async fn state(&self, user: &User) -> Option<String> {
+        let listed = user.get("/v1/subscriptions").await;
+        let mut listed = listed["subscriptions"].as_array().unwrap().iter();
+        let own = listed.find(|it| self.resource.ends_with(&text(&it["subscription_id"])))?;
+        assert!(own["secret"].is_null(), "the secret is shown once");
+        Some(text(&own["state"]))
+    }
+
+    pub(super) async fn until_state(&self, user: &User, state: &str) {
+        eventually(state, || async { self.state(user).await.filter(|now| now == state) }).await;
+    }
+}
