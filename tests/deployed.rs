@@ -15,3 +15,5 @@ mod disk;
 mod losses;
 #[path = "deployed/processes.rs"]
 mod processes;
+#[path = "deployed/workers.rs"]
+mod workers;

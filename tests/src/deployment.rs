@@ -8,6 +8,7 @@
 mod node;
 mod servers;
 mod trace;
+mod workers;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -25,6 +26,7 @@ use tokio::sync::{Mutex, OnceCell};
 pub use node::{Node, NodeRole};
 pub use servers::{Servers, Turn};
 pub use trace::{Takeover, Trace};
+pub use workers::Workers;
 
 use crate::mesh::hearth;
 use crate::{eventually, eventually_within};
@@ -148,26 +150,31 @@ impl Deployment {
         let entries: String = self.nodes.iter().map(Node::entry).collect();
         fs::write(self.file("nodes.toml"), entries).expect("the folder can be written");
         for node in &self.nodes {
-            let out = node.home().to_str().expect("UTF-8");
-            self.admin(
-                1,
-                &[
-                    "ca",
-                    "issue",
-                    "--dir",
-                    "ca",
-                    "--node",
-                    &node.name,
-                    "--world",
-                    "world.toml",
-                    "--out",
-                    out,
-                ],
-            );
-            node.configure(&self.store_section(node.region));
+            self.enroll(node);
         }
         let config = self.nodes[0].config();
         self.admin(1, &["schema", "apply", "--config", config.to_str().expect("UTF-8")]);
+    }
+
+    /// Gives a node its certificate and its config file.
+    fn enroll(&self, node: &Node) {
+        let out = node.home().to_str().expect("UTF-8");
+        self.admin(
+            1,
+            &[
+                "ca",
+                "issue",
+                "--dir",
+                "ca",
+                "--node",
+                &node.name,
+                "--world",
+                "world.toml",
+                "--out",
+                out,
+            ],
+        );
+        node.configure(&self.store_section(node.region));
     }
 
     fn store_section(&self, region: usize) -> String {

@@ -1,0 +1,115 @@
+//! Two workers and an export beside a deployment whose cores run no service. The service is
+//! moderation, because its work shows in the history: it deletes what breaks a rule.
+
+use std::collections::BTreeSet;
+use std::fs;
+use std::time::Duration;
+
+use auth::DevIssuer;
+use hearth_stories::deployment::{Deployment, Node, REGIONS};
+use hearth_stories::{eventually, eventually_within, http};
+use serde_json::{Value, json};
+use wire::{ConversationId, TenantId, UserId};
+
+/// A new consumer first reads all that the other stories have written.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
+
+struct Admin {
+    edge: String,
+    token: String,
+}
+
+impl Admin {
+    fn of(deployment: &Deployment) -> Self {
+        let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
+        let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
+        let (roles, now_ms) = (["tenant_admin".to_owned()], node::clock::unix_ms());
+        let token = issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, now_ms);
+        Self { edge: deployment.edges_from(1).remove(0), token }
+    }
+
+    async fn ask(&self, method: &str, path: &str, body: Value) -> Value {
+        let body = if body.is_null() { String::new() } else { body.to_string() };
+        let ask = || async {
+            let asked = http::request(method, &self.edge, path, Some(&self.token), body.clone());
+            asked.await.ok().filter(|answer| answer.status < 300)
+        };
+        eventually(path, ask).await.body
+    }
+
+    /// A group in one of these shards.
+    async fn group_in(&self, shards: &BTreeSet<String>) -> ConversationId {
+        eventually("a group in one of the shards", || async {
+            let home = REGIONS[rand::random_range(0..REGIONS.len())];
+            let durability = if rand::random() { "region" } else { "multi-region" };
+            let group =
+                json!({"name": "g", "members": [], "home_region": home, "durability": durability});
+            let group = self.ask("POST", "/v1/groups", group).await;
+            let id: ConversationId = group["conversation_id"].as_str().unwrap().parse().unwrap();
+            shards.contains(&id.shard.to_string()).then_some(id)
+        })
+        .await
+    }
+
+    async fn sees_spam_deleted(&self, group: ConversationId, name: &str) {
+        let message = json!({"conversation_id": group, "client_msg_id": name, "body": "spam"});
+        let seq = self.ask("POST", "/v1/messages", message).await["seq"].as_u64().unwrap();
+        let path = format!("/v1/conversations/{group}/messages?after={}", seq - 1);
+        eventually_within(CATCH_UP_TIMEOUT, name, || async {
+            let page = self.ask("GET", &path, Value::Null).await;
+            (page["messages"][0]["deleted"] == true).then_some(())
+        })
+        .await;
+    }
+}
+
+async fn leases(worker: &Node) -> BTreeSet<String> {
+    let status = worker.status().await.unwrap_or_default();
+    serde_json::from_value(status["leases"]["moderation"].clone()).unwrap_or_default()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn two_workers_share_the_shards_and_one_goes_on_when_the_other_is_killed() {
+    let Some(deployment) = Deployment::whole().await else { return };
+    let workers = deployment.workers(2, "[moderation]\n");
+    let [first, second] = &workers.nodes;
+    let shares = eventually("half of the shards at each worker", || async {
+        let shares = [leases(first).await, leases(second).await];
+        let is_even = shares.iter().all(|share| share.len() == 6);
+        (is_even && shares[0].is_disjoint(&shares[1])).then_some(shares)
+    })
+    .await;
+    let all = &shares[0] | &shares[1];
+    assert!(all.iter().all(|shard| shard.starts_with("z1-")), "none of zone eu: {all:?}");
+
+    let ada = Admin::of(&deployment);
+    let rule =
+        json!({"name": "r", "action": "delete", "when": {"kind": "words", "words": ["spam"]}});
+    ada.ask("PUT", "/v1/moderation/rules", json!({"rules": [rule]})).await;
+    let mut groups = Vec::new();
+    for share in &shares {
+        let group = ada.group_in(share).await;
+        ada.sees_spam_deleted(group, "both-live").await;
+        groups.push(group);
+    }
+    first.kill();
+    ada.sees_spam_deleted(groups[0], "one-is-dead").await;
+    eventually("all shards at the other", || async { (leases(second).await == all).then_some(()) })
+        .await;
+    second.end();
+
+    let export = |zone| {
+        let mut command = tokio::process::Command::from(deployment.command(2));
+        command.args(["export", "file", "chats", "--cursor", "chats.cursor", "--zone", zone]);
+        command.arg("--config").arg(second.config()).kill_on_drop(true);
+        command
+    };
+    let refused = export("eu").output().await.unwrap();
+    assert!(String::from_utf8_lossy(&refused.stderr).contains("outside zone eu"), "{refused:?}");
+    let _exporter = export("global").spawn().unwrap();
+    eventually_within(CATCH_UP_TIMEOUT, "the first deletions in the export", || async {
+        let chats = fs::read_to_string(deployment.dir().join("chats")).ok()?;
+        groups.iter().all(|group| chats.contains(&format!("{group}:3:"))).then_some(())
+    })
+    .await;
+}

@@ -1,0 +1,44 @@
+//! Workers that join a running deployment for one story, as `docs/workers.md` tells operators.
+
+use std::fs;
+
+use super::{CORES, Deployment, Node, NodeRole};
+
+/// Dropped, they are killed, and the other nodes forget them.
+#[derive(Debug)]
+pub struct Workers<'a> {
+    pub nodes: [Node; 2],
+    deployment: &'a Deployment,
+}
+
+impl Deployment {
+    /// Starts two workers in a region, with this services file.
+    #[must_use]
+    pub fn workers(&self, region: usize, services: &str) -> Workers<'_> {
+        fs::write(self.file("services.toml"), services).expect("the folder can be written");
+        let nodes = [CORES + 2, CORES + 3].map(|n| {
+            Node::new(&self.dir, &self.hosts, &self.servers.reaper, region, NodeRole::Worker, n)
+        });
+        self.announce(&nodes);
+        for node in &nodes {
+            self.enroll(node);
+            node.start();
+        }
+        Workers { nodes, deployment: self }
+    }
+
+    fn announce(&self, workers: &[Node]) {
+        let entries: String = self.nodes.iter().chain(workers).map(Node::entry).collect();
+        fs::write(self.file("nodes.toml"), entries).expect("the folder can be written");
+        self.nodes.iter().filter(|node| node.is_alive()).for_each(Node::reload);
+    }
+}
+
+impl Drop for Workers<'_> {
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.nodes.iter().for_each(|node| eprintln!("{}:\n{}", node.name, node.end_of_log()));
+        }
+        self.deployment.announce(&[]);
+    }
+}
