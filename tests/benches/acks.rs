@@ -95,6 +95,8 @@ pub(crate) struct Senders {
     wires: Vec<Wire>,
     conversations: Vec<String>,
     sent: u64,
+    /// Of the message with this number.
+    body: fn(u64) -> String,
 }
 
 impl Senders {
@@ -112,19 +114,23 @@ impl Senders {
             people::wait_for_inbox(edge, &token, before + 1);
             wires.push(Wire::open(edge, &token));
         }
-        Self { wires, conversations, sent: 0 }
+        Self { wires, conversations, sent: 0, body: |_| "x".repeat(BODY) }
     }
 
     /// All in one conversation.
     pub(crate) fn together(wires: Vec<Wire>, conversation: &str) -> Self {
         let conversations = vec![conversation.to_owned(); wires.len()];
-        Self { wires, conversations, sent: 0 }
+        Self { wires, conversations, sent: 0, body: |_| "x".repeat(BODY) }
+    }
+
+    pub(crate) fn saying(self, body: fn(u64) -> String) -> Self {
+        Self { body, ..self }
     }
 
     fn send(&mut self, n: usize) {
         self.sent += 1;
         let (conversation, id) = (&self.conversations[n], self.sent);
-        let body = "x".repeat(BODY);
+        let body = (self.body)(id);
         self.wires[n].send(&format!(
             r#"{{"type":"message.send","conversation_id":"{conversation}","client_msg_id":"b{id}","payload":{{"body":"{body}"}}}}"#
         ));

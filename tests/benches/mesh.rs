@@ -12,6 +12,7 @@
 //! cargo bench -p hearth-stories -- inbox       # the first page of 10, 1,000 and 10,000 conversations
 //! cargo bench -p hearth-stories -- receipts    # messages to 100 readers, without receipts and with them
 //! cargo bench -p hearth-stories -- push        # pushes to 3,000 offline users, against a bare HTTP/2 client
+//! cargo bench -p hearth-stories -- consumers   # acks with all services, against none
 //! cargo bench -p hearth-stories -- channel     # 100,000 readers at twelve edges, against a channel of only those who listen
 //! cargo bench -p hearth-stories -- deployed    # processes over three Cassandra datacenters, against bare statements
 //! ```
@@ -25,6 +26,7 @@
 
 mod acks;
 mod channel;
+mod consumers;
 mod control;
 mod deployed;
 mod fanout;
@@ -57,6 +59,7 @@ fn main() {
         ("inbox", inbox::run),
         ("receipts", receipts::run),
         ("push", push::run),
+        ("consumers", consumers::run),
         ("channel", channel::run),
         ("deployed", deployed::run),
     ];

@@ -1,0 +1,87 @@
+//! What the services cost the message path: the same load on a mesh with all of them and on one with
+//! none. Every message is indexed and checked against a rule; nothing is pushed or sent to a hook.
+
+use std::collections::BTreeMap;
+use std::time::Instant;
+
+use hearth_stories::mesh::Mesh;
+use hearth_stories::{eventually, http};
+use serde_json::json;
+
+use crate::acks::Senders;
+use crate::{cpu_s, median_of, pid_of};
+
+const SENDERS: usize = 64;
+const ROUNDS: usize = 3;
+
+pub(crate) fn run() {
+    println!("consumers: {SENDERS} senders, one region; {}", crate::machine());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+    let meshes = [&["--no-services"][..], &[]].map(|args| Mesh::for_load_with("one-region", args));
+    runtime.block_on(give_work(&meshes[1]));
+    let mut senders = meshes.each_ref().map(|mesh| {
+        Senders::new(mesh.dir(), &mesh.edge(&mesh.regions()[0]), SENDERS).saying(sentence)
+    });
+    let mut rows = [const { Vec::new() }; 2];
+    for _ in 0..ROUNDS {
+        for (index, mesh) in meshes.iter().enumerate() {
+            rows[index].push(senders[index].round(|| cpu_s(pid_of(mesh.dir()))));
+        }
+        runtime.block_on(report_lag(&meshes[1]));
+    }
+    let control = median_of(&rows[0], |outcome| outcome.acks_per_s);
+    for (name, row) in ["no services", "all services"].iter().zip(&rows) {
+        let rate = median_of(row, |outcome| outcome.acks_per_s);
+        println!(
+            "  {name:<13} {rate:>7.0} acks/s ({:.2}x)  p99 {:.2} ms  server CPU {:.1} ms per 1,000",
+            rate / control,
+            median_of(row, |outcome| outcome.p99_ms),
+            median_of(row, |outcome| outcome.cpu_ms_per_1000),
+        );
+    }
+}
+
+/// Ten of 4,096 words: about the mean length of a line of real chat.
+fn sentence(number: u64) -> String {
+    let word = |place: u64| format!("w{:03x}", number.wrapping_mul(place * 2 + 31) % 4_096);
+    (0..10).map(word).collect::<Vec<_>>().join(" ")
+}
+
+/// Without a rule and a registration, two of the consumers would skip the tenant.
+async fn give_work(mesh: &Mesh) {
+    let (edge, admin) = (mesh.edge(&mesh.regions()[0]), admin_token(mesh));
+    let rule =
+        json!({"name": "r", "action": "flag", "when": {"kind": "words", "words": ["scam*"]}});
+    for (path, body) in [
+        ("/v1/moderation/rules", json!({"rules": [rule]})),
+        ("/v1/devices/phone/push", json!({"provider": "fcm", "token": "unused"})),
+    ] {
+        let answer =
+            http::request("PUT", &edge, path, Some(&admin), body.to_string()).await.unwrap();
+        assert!(answer.status < 300, "{}", answer.body);
+    }
+}
+
+fn admin_token(mesh: &Mesh) -> String {
+    mesh.token_with_roles("demo", "admin", &["tenant_admin"])
+}
+
+/// Also waits for the index, so that its work does not fall into the control's next round.
+async fn report_lag(mesh: &Mesh) {
+    let (ended, region) = (Instant::now(), &mesh.regions()[0]);
+    let metrics = http::request("GET", &mesh.admin(region), "/metrics", None, "").await.unwrap();
+    let mut lags = BTreeMap::<&str, u64>::new();
+    for line in metrics.body.as_str().unwrap().lines() {
+        let Some(rest) = line.strip_prefix("hearth_consumer_lag_frames{consumer=\"") else {
+            continue;
+        };
+        let lag = lags.entry(rest.split('"').next().unwrap()).or_default();
+        *lag = rest.rsplit(' ').next().unwrap().parse::<u64>().unwrap().max(*lag);
+    }
+    let (edge, admin) = (mesh.edge(region), admin_token(mesh));
+    eventually("the index catches up", || async {
+        (http::get(&edge, "/v1/search/status", &admin).await.body["current"] == true).then_some(())
+    })
+    .await;
+    println!("  frames behind, worst shard: {lags:?}; index current after {:.1?}", ended.elapsed());
+}
