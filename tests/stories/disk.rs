@@ -106,6 +106,9 @@ async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room(
         (text.contains(&full) && text.contains("hearth_store_free_bytes")).then_some(())
     })
     .await;
+    // A search makes the indexer try to commit.
+    let search = || http::get(&base, "/v1/search?q=hello&limit=100", &token);
+    search().await;
 
     fs::remove_file(disk.ballast()).unwrap();
     eventually("room", || {
@@ -115,6 +118,10 @@ async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room(
     .await;
     let bodies = http::history(&base, &group, &token).await;
     assert_eq!(bodies.len(), sends + 1, "each once");
+    eventually("an index that has caught up", || async {
+        (search().await.body["hits"].as_array()?.len() == bodies.len().min(100)).then_some(())
+    })
+    .await;
     for seq in 1..=bodies.len() {
         assert_eq!(
             bob.next_of("message.new").await["payload"]["seq"],

@@ -33,7 +33,7 @@ const BATCH_BYTES: usize = 4 << 20;
 const ITEM_BYTES: usize = 128;
 /// An index that is further behind the logs is not current.
 const LAG_MAX: Duration = Duration::from_secs(3);
-const PURGE_RETRY_MS: u64 = 60_000;
+const PURGE_RETRY_S_MAX: u32 = 60;
 
 /// Feeds an index while it is polled. It ends only by an error.
 pub(crate) type Indexing = BoxFuture<'static, EngineError>;
@@ -201,8 +201,9 @@ impl Indexer {
         let zone = self.feed.zone_name.to_string();
         if let Err(error) = result {
             // An ordinary merge may have taken one of its segments.
-            tracing::warn!(%error, zone, "search purge failed, retrying in a minute");
-            self.checkpoint.purge_at_ms = Some(unix_ms() + PURGE_RETRY_MS);
+            tracing::warn!(%error, zone, "search purge failed, retrying");
+            let pause_s = self.feed.config.purge_after_s.clamp(1, PURGE_RETRY_S_MAX);
+            self.checkpoint.purge_at_ms = Some(unix_ms() + u64::from(pause_s) * 1_000);
         } else {
             metrics::counter!("hearth_search_purges_total", "zone" => zone).increment(1);
         }
