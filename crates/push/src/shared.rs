@@ -38,6 +38,7 @@ pub(crate) struct Shared {
     pub(crate) rosters: Rosters,
     /// Display names of senders.
     pub(crate) names: Cache<(TenantId, UserId), String>,
+    warm_hosts: Cache<String, ()>,
     apps: Apps,
     tenant_apps: HashMap<TenantId, Apps>,
     configured_vapid: Option<Arc<WebPush>>,
@@ -96,6 +97,7 @@ impl Shared {
             names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             apps: Apps::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
             tenant_apps,
+            warm_hosts: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             configured_vapid: vapid.transpose()?.map(Arc::new),
             generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
             permits: Mutex::default(),
@@ -137,7 +139,7 @@ impl Shared {
     ) -> Outcome {
         let (zone, preview) = self.preview(tenant).ok_or(Failure::Forbidden)?;
         let notification = &notification.limited_to(stricter(preview, to.preview));
-        let client = Client { egress: &self.site.egress, zone };
+        let client = Client { egress: &self.site.egress, zone, warm: &self.warm_hosts };
         let own = self.tenant_apps.get(tenant).unwrap_or(&self.apps);
         match &to.address {
             Address::Fcm { token } => {

@@ -1,16 +1,24 @@
+use std::time::Duration;
+
 use bytes::Bytes;
+use futures_util::future::maybe_done;
 use http::request::Builder;
 use http::{Response, Uri};
-use service::{Chosen, Egress, EgressError};
+use service::{Cache, Chosen, Egress, EgressError};
 use wire::ZoneId;
 
 use super::outcome::Failure;
+
+/// How long requests wait for the first one to a host.
+const WARM_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Sends requests under the egress rules of one zone.
 #[derive(Clone, Copy)]
 pub(crate) struct Client<'a> {
     pub(crate) egress: &'a Egress,
     pub(crate) zone: ZoneId,
+    /// Hosts that were asked so recently that the pool should have a connection.
+    pub(crate) warm: &'a Cache<String, ()>,
 }
 
 impl Client<'_> {
@@ -21,7 +29,18 @@ impl Client<'_> {
         body: impl Into<Bytes>,
     ) -> Result<Response<Bytes>, Failure> {
         let request = head.body(body.into()).map_err(|_| Failure::Rejected)?;
-        self.egress.send(self.zone, chosen, request).await.map_err(|error| match error {
+        let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
+        let mut exchange = Box::pin(maybe_done(self.egress.send(self.zone, chosen, request)));
+        // The pool learns of HTTP/2 from a handshake. Until then each request of a burst would open
+        // its own connection, so the first one goes alone.
+        let first = self.warm.get(host, async {
+            exchange.as_mut().await;
+            Ok(())
+        });
+        let _ = tokio::time::timeout(WARM_UP_TIMEOUT, first).await;
+        exchange.as_mut().await;
+        let answer = exchange.as_mut().take_output().expect("it has just finished");
+        answer.map_err(|error| match error {
             EgressError::Refused(_) => Failure::Forbidden,
             EgressError::Failed(_) => Failure::Unavailable { retry_after: None },
         })
