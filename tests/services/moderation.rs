@@ -72,7 +72,7 @@ impl User {
 
     async fn message(&self, group: &str, seq: u64) -> Value {
         let path = format!("/v1/conversations/{group}/messages?after={}&limit=1", seq - 1);
-        self.must("GET", &path, Value::Null).await["messages"][0].take()
+        self.must("GET", &path, Value::Null).await["messages"][0].clone()
     }
 
     async fn until_deleted(&self, group: &str, seq: u64) -> Value {
