@@ -46,6 +46,7 @@ export class Client {
     this.http = new Http(settings);
     this.#service = new Service(this.#parts, this.http);
     this.on("outbox", () => this.#wake());
+    this.on("rewound", ({ conversation, seq }) => this.#parts.receipts.rewind(conversation, seq));
     for (const [id, cursor] of Object.entries(options.cursors ?? {})) this.follow(id, cursor);
   }
 

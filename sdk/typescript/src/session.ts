@@ -2,6 +2,7 @@
 
 import { type ClientFrame, frameOf, parse } from "./core/frames.ts";
 import { Liveness } from "./core/liveness.ts";
+import { Typing } from "./core/typing.ts";
 import type { Failure } from "./error.ts";
 import { type Connection, hangUp } from "./session/dial.ts";
 import { type Parts, receive } from "./session/receive.ts";
@@ -9,8 +10,6 @@ import { renewals } from "./session/renewal.ts";
 import { deferred } from "./waiting.ts";
 
 const HEARTBEAT_MIN_MS = 1_000;
-/** The edge passes on no more. */
-const TYPING_INTERVAL_MS = 2_000;
 const CLOSE_CODES: Record<number, Failure["code"]> = {
   4001: "token_expired",
   4003: "session_ended",
@@ -39,12 +38,12 @@ export class Session {
   readonly #start: Start;
   readonly #socket: WebSocket;
   readonly #liveness: Liveness;
+  readonly #typing = new Typing();
   readonly #stop = new AbortController();
   readonly #ended = deferred<Failure>();
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isWriteQueued = false;
   #heardAt: number;
-  #typing: { conversation: string; until: number } | undefined;
 
   constructor(parts: Parts, connection: Connection, start: Start) {
     const { now, silenceMaxMs } = parts.settings;
@@ -86,10 +85,7 @@ export class Session {
   }
 
   typing(conversation: string, active: boolean): void {
-    const now = this.#parts.settings.now();
-    if (active && this.#typing?.conversation === conversation && now < this.#typing.until) return;
-    if (!active && !this.#typing) return;
-    this.#typing = active ? { conversation, until: now + TYPING_INTERVAL_MS } : undefined;
+    if (!this.#typing.isNews(conversation, active, this.#parts.settings.now())) return;
     const state = active ? "start" : "stop";
     this.#send({ type: "typing.send", conversation_id: conversation, payload: { state } });
   }

@@ -76,8 +76,10 @@ test("no frame is queued that would break every session", async () => {
     "code",
     "bad_request",
   );
-  await client.send(GROUP, { body: "🔥🔥".slice(0, 3) }).queued;
-  expect(client.outbox).toMatchObject([{ payload: { body: "🔥\uFFFD" } }]);
+  await client.send(GROUP, { body: "🔥🔥".slice(0, 3), meta: { "\ud83d": "\\ud83d" } }).queued;
+  expect(client.outbox).toMatchObject([
+    { payload: { body: "🔥\uFFFD", meta: { "\uFFFD": "\\ud83d" } } },
+  ]);
 });
 
 test("the state goes offline, then closed, and ends readers and ready", async () => {

@@ -1,6 +1,7 @@
 import { expect, test } from "vitest";
 import { Presence } from "../src/core/presence.ts";
 import { Receipts } from "../src/core/receipts.ts";
+import { Typing } from "../src/core/typing.ts";
 
 test("only the highest receipt of a second is sent, and read implies delivered", () => {
   const receipts = new Receipts();
@@ -34,4 +35,20 @@ test("the next session hears the own state first, then the watches as they are n
     { type: "presence.unwatch", payload: { user_ids: ["bob"] } },
     { type: "presence.watch", payload: { user_ids: ["ann"] } },
   ]);
+});
+
+test("after a rewind, lower numbers get receipts again", () => {
+  const receipts = new Receipts();
+  receipts.add("a", "read", 9);
+  receipts.due(0);
+  receipts.rewind("a", 4);
+  receipts.add("a", "read", 5);
+  expect(receipts.due(1_000)).toMatchObject([{ payload: { seq: 5 } }]);
+});
+
+test("typing starts and stops once in each conversation", () => {
+  const typing = new Typing();
+  for (const active of [true, false]) {
+    expect([..."aba"].map((id) => typing.isNews(id, active, 0))).toEqual([true, true, false]);
+  }
 });

@@ -53,6 +53,43 @@ test("two tabs share one socket, and the second takes over", async ({ stage }) =
   await expect(second.bodies).toHaveText(["one", "two", "three", "four"]);
 });
 
+test("a tab that does not lead keeps a slow edit whole, reconnects, and sees a mute end", async ({
+  stage,
+}) => {
+  const [user, other] = [stage.user("slowpoke"), stage.user("hare")];
+  const [id, muted] = [await user.group("Slow", []), await other.direct(user)];
+  await user.post(id, "first");
+  const first = await stage.signIn(user, id);
+  const second = new Tab(await first.page.context().newPage());
+  await second.page.goto(first.page.url());
+  await expect(second.connection).toContainText("Connected");
+  await second.act("first", "More", "Edit");
+  await expect(second.composer).toHaveValue("first");
+  // In one turn, so the outbox cannot answer between the two.
+  await second.composer.evaluate((field: HTMLTextAreaElement) => {
+    for (const text of ["edited", "edited more"]) {
+      field.value = text;
+      field.dispatchEvent(new Event("input"));
+      field.dispatchEvent(new KeyboardEvent("keydown", { key: "Enter" }));
+    }
+  });
+  await expect(second.composer).toHaveValue(" more");
+
+  await expect(async () => {
+    for (const { device_id } of (await user.http.get("/v1/devices")).devices)
+      await user.http.delete("/v1/devices/{device_id}", { path: { device_id } });
+    await expect(second.button("Reconnect")).toBeVisible({ timeout: 2_000 });
+  }).toPass();
+  await second.press("Reconnect");
+  await second.say("back");
+  await expect.poll(() => user.history(id)).toEqual(["edited", "back"]);
+
+  const body = { muted_until_ms: Date.now() + 3_000 };
+  await user.http.patch("/v1/conversations/{id}/settings", { path: { id: muted }, body });
+  await other.post(muted, "psst");
+  await expect(second.page).toHaveTitle(/^\(1\)/);
+});
+
 test("a frozen leader is replaced, and a draft that it held up is sent once", async ({ stage }) => {
   const user = stage.user("frost");
   const id = await user.group("Ice", []);

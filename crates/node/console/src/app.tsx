@@ -1,11 +1,10 @@
 // The frame around every view: navigation, and whether the picture is live.
 
-import { signal } from "@preact/signals";
-import { useEffect } from "preact/hooks";
+import { effect, signal } from "@preact/signals";
 import { clock } from "./format.ts";
 import icon from "./icon.svg";
 import { verdict } from "./mesh/health.ts";
-import { isLive, mesh } from "./mesh/live.ts";
+import { isLive, isPaused, mesh } from "./mesh/live.ts";
 import { OrderDialog } from "./orders/dialog.tsx";
 import { draft, lock, secret } from "./orders/session.ts";
 import { Badge } from "./parts/basics.tsx";
@@ -24,16 +23,17 @@ addEventListener("hashchange", () => {
   hash.value = location.hash;
 });
 
+effect(() => {
+  const state = mesh.value && isLive.value ? verdict(mesh.value).headline : "Not connected";
+  document.title = `${isPaused.value ? "Paused" : state} · Hearth console`;
+});
+
 export function App() {
   const [name, View] = VIEWS.find(([name]) => hashOf(name) === hash.value) ?? [
     "Overview",
     Overview,
   ];
   const now = mesh.value;
-  const state = now && isLive.value ? verdict(now).headline : "Not connected";
-  useEffect(() => {
-    document.title = `${state} · Hearth console`;
-  }, [state]);
   return (
     <>
       <Header current={name} />

@@ -69,6 +69,13 @@ export class Tabs {
     queueMicrotask(() => this.receive(message));
   }
 
+  /** Replaces a client that has closed, in whichever tab it ran. */
+  reconnect(): void {
+    this.leader?.resign();
+    this.leader = undefined;
+    this.stand({ steal: true });
+  }
+
   /** Leads once it has the lock, until the tab closes or another one steals it. */
   private stand({ steal = false } = {}): void {
     this.candidacy?.abort();

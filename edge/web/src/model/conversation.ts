@@ -117,6 +117,7 @@ export class Conversation {
         this.startOver({ seq: this.timeline.position });
         break;
       case "rewound":
+        this.receipts.rewind(event.seq);
         this.startOver();
         break;
       case "joined":

@@ -59,6 +59,8 @@ export class Draft {
   /** `users` are those whom the text may mention. */
   async submit(users: string[]): Promise<void> {
     const sent = this.content.value;
+    // An edit replaces the whole message, so it cannot go in parts. The new words stay in the field.
+    if (sent.editing && this.submitted) return;
     const taken = without(this.submitted, sent.text);
     if (!taken.trim()) return;
     const id = sent.sentAs ?? newMessageId();

@@ -8,7 +8,7 @@ import type {
   MessagePayload,
   PatchConversationSettings,
 } from "@hearth/client";
-import { computed, signal } from "@preact/signals";
+import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
 import { nameOf } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
@@ -18,6 +18,8 @@ export type Row = Omit<InboxEntry, "unread">;
 /** The edge's inbox lags behind events. For so long, a row that an event changed wins. */
 const LAG_MS = 5_000;
 const PREVIEW_CHARS = 160;
+/** A timer stands still while the device sleeps, and overflows after 24 days. */
+const MUTE_CHECK_MS = 60_000;
 
 const rows = signal(new Map<string, Row>());
 const changedAt = new Map<string, number>();
@@ -25,6 +27,18 @@ const configuredAt = new Map<string, number>();
 const first = Promise.withResolvers<void>();
 const saveSoon = coalesce(300, () => cache.write("inbox", rows.value));
 const refreshSoon = coalesce(500, () => inBackground(refresh()));
+
+/** Moves on when a mute may have ended, so that badge and rows follow. */
+const mutesCheckedAt = signal(0);
+effect(() => {
+  const ends = [...rows.value.values()].map(muteLeftMs).filter((ms) => ms > 0);
+  if (ends.length === 0) return;
+  const check = () => {
+    mutesCheckedAt.value = Date.now();
+  };
+  const timer = setTimeout(check, Math.min(MUTE_CHECK_MS, ...ends));
+  return () => clearTimeout(timer);
+});
 
 export const firstPage = first.promise;
 
@@ -54,8 +68,12 @@ export function title(row: Row): string {
   return row.counterpart ? nameOf(row.counterpart) : (row.name ?? "…");
 }
 
-export function isMuted({ settings }: Row): boolean {
-  return settings.notify === "none" || (settings.muted_until_ms ?? 0) > Date.now();
+export function isMuted(row: Row): boolean {
+  return row.settings.notify === "none" || muteLeftMs(row) > 0;
+}
+
+function muteLeftMs({ settings: { muted_until_ms } }: Row): number {
+  return muted_until_ms ? muted_until_ms - Math.max(mutesCheckedAt.value, Date.now()) : 0;
 }
 
 export async function restore(): Promise<void> {

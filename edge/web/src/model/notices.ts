@@ -1,6 +1,6 @@
 // How the page gets attention: toasts, the screen reader's line, and the system's notifications.
 
-import type { EventOf, Failure } from "@hearth/client";
+import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
 import { go, openId, paths } from "../route.ts";
@@ -40,7 +40,12 @@ const announceSoon = coalesce(1_000, () => {
 /** The last message told of, by conversation. Another tab's `follow` repeats messages. */
 const told = new Map<string, number>();
 
-export function notify({ conversation, payload }: EventOf<"message">): void {
+export function apply(event: ClientEvent): void {
+  if (event.type === "message") notify(event);
+  if (event.type === "rewound") told.set(event.conversation, event.seq);
+}
+
+function notify({ conversation, payload }: EventOf<"message">): void {
   const row = inbox.row(conversation);
   if (!row || payload.sender === me) return;
   if (payload.seq <= Math.max(row.read_seq, told.get(conversation) ?? 0)) return;

@@ -1,4 +1,4 @@
-// How far the other members of a conversation are. Each cursor only rises.
+// How far the other members of a conversation are. A cursor falls only with a lost region.
 
 import type { ReceiptKind, ReceiptPayload } from "@hearth/client";
 import { signal } from "@preact/signals";
@@ -21,6 +21,12 @@ export class Receipts {
     const cursors = this.cursors[kind];
     if (user_id === me || seq <= (cursors.value.get(user_id) ?? 0)) return;
     cursors.value = new Map(cursors.value).set(user_id, seq);
+  }
+
+  /** The messages after `seq` are lost. Nobody has seen those that take their numbers. */
+  rewind(seq: number): void {
+    for (const cursors of Object.values(this.cursors))
+      cursors.value = new Map([...cursors.value].map(([user, at]) => [user, Math.min(at, seq)]));
   }
 
   async refresh(): Promise<void> {

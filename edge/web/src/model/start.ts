@@ -7,7 +7,7 @@ import type { Account } from "../identity/account.ts";
 import { remember } from "../storage/local.ts";
 import { opened } from "./conversation.ts";
 import * as inbox from "./inbox.ts";
-import { notify } from "./notices.ts";
+import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
 import { inBackground } from "./schedule.ts";
@@ -26,8 +26,7 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  if (event.type === "message") notify(event);
-  for (const part of [inbox, outbox, people, typing]) part.apply(event);
+  for (const part of [notices, inbox, outbox, people, typing]) part.apply(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }
 

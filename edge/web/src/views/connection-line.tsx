@@ -1,7 +1,7 @@
 // One line: the region, the edge, and what goes on. Trouble shows only when it lasts.
 
 import { useEffect, useState } from "preact/hooks";
-import { account, online, state } from "../connection/session.ts";
+import { account, online, state, tabs } from "../connection/session.ts";
 import { signInExpired } from "../identity/account.ts";
 import { attempt } from "../model/notices.ts";
 import { waiting } from "../model/outbox.ts";
@@ -32,7 +32,7 @@ export function ConnectionLine() {
         </button>
       )}
       {phase === "closed" && (
-        <button type="button" class="chip" onClick={() => location.reload()}>
+        <button type="button" class="chip" onClick={() => tabs.reconnect()}>
           {t.reconnect}
         </button>
       )}

@@ -40,7 +40,7 @@ export function frameOf(id: string, { conversation, type, payload }: Operation):
  * such an entry would be sent again for ever.
  */
 export function checked(id: string, { conversation, type, payload }: Operation): Operation {
-  const text = JSON.stringify({ conversation, type, payload }, wellFormed);
+  const text = wellFormed(JSON.stringify({ conversation, type, payload }));
   const operation: Operation = JSON.parse(text);
   if (!/^[\w-]{1,64}$/.test(id) || typeof conversation !== "string") {
     const message = "it needs a conversation, and an id of 1 to 64 characters of A-Za-z0-9_-";
@@ -54,8 +54,9 @@ export function checked(id: string, { conversation, type, payload }: Operation):
 }
 
 /** A text that was cut inside an emoji has a lone surrogate, which UTF-8 cannot carry. */
-function wellFormed(_key: string, value: unknown): unknown {
-  return typeof value === "string" ? value.replace(/\p{Surrogate}/gu, "\uFFFD") : value;
+function wellFormed(json: string): string {
+  // `JSON.stringify` escapes only the lone ones, in keys and values alike.
+  return json.replace(/(\\\\)|\\ud[89a-f]../g, (_, backslash) => backslash ?? "\uFFFD");
 }
 
 function isDeeper(value: unknown, levels: number): boolean {

@@ -35,6 +35,13 @@ export class Receipts {
     this.#unsent.add(receipt);
   }
 
+  /** The messages after `seq` are lost. Those that take their numbers need receipts of their own. */
+  rewind(conversation: string, seq: number): void {
+    for (const receipt of this.#receipts.values()) {
+      if (receipt.conversation === conversation) receipt.seq = Math.min(receipt.seq, seq);
+    }
+  }
+
   disconnected(lastHeardAt: number): void {
     for (const receipt of this.#receipts.values()) {
       if ((receipt.sentAt ?? Infinity) + KEPT_MS > lastHeardAt) this.#unsent.add(receipt);

@@ -15,6 +15,8 @@ const SILENCE_MS = 8_000;
 
 export const mesh = signal<Mesh | undefined>(undefined);
 export const isLive = signal(false);
+/** True from the moment that the tab hides until the next answer, or failure. */
+export const isPaused = signal(false);
 export const events = signal<MeshEvent[]>([]);
 export const orders = signal<Order[]>([]);
 export const history = signal<Second[]>([]);
@@ -36,6 +38,7 @@ export function follow(): void {
 function connect(): void {
   source?.close();
   clearTimeout(watchdog);
+  isPaused.value ||= document.hidden;
   if (document.hidden) return;
   source = new EventSource(`${API}/mesh/stream`);
   source.onerror = retry;
@@ -60,6 +63,7 @@ function on<T>(name: string, take: (data: T) => void): void {
 
 function retry(): void {
   isLive.value = false;
+  isPaused.value = false;
   source?.close();
   clearTimeout(watchdog);
   watchdog = window.setTimeout(connect, RETRY_MS);
@@ -68,6 +72,7 @@ function retry(): void {
 function show(now: Mesh): void {
   mesh.value = now;
   isLive.value = true;
+  isPaused.value = false;
   clearTimeout(watchdog);
   watchdog = window.setTimeout(retry, SILENCE_MS);
 }
