@@ -31,7 +31,8 @@ export default defineConfig({
     // The first versions with `light-dark()` and popovers.
     target: ["chrome123", "firefox125", "safari17.5"],
     assetsInlineLimit: 0,
-    modulePreload: false,
+    // The chunk that the lazy ones share loads beside the entry, not after it.
+    modulePreload: { polyfill: false },
     // No hashes: the edge puts one digest into the path, so that branches do not conflict.
     rolldownOptions: {
       checks: { moduleLevelDirective: false },

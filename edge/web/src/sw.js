@@ -1,5 +1,5 @@
 // The service worker keeps one whole build, so the page starts without its edge.
-// It never touches /v1: messages rest in IndexedDB.
+// It also shows pushes. It never touches /v1: messages rest in IndexedDB.
 
 const FILES = BUILT_FILES;
 // The edge puts the digest of the build into each path.
@@ -8,6 +8,8 @@ const NETWORK_TIMEOUT_MS = 2_000;
 
 self.addEventListener("install", (event) => event.waitUntil(precache()));
 self.addEventListener("activate", (event) => event.waitUntil(dropOlderBuilds()));
+self.addEventListener("push", (event) => event.waitUntil(notify(event.data.json())));
+self.addEventListener("notificationclick", (event) => event.waitUntil(follow(event.notification)));
 
 self.addEventListener("fetch", (event) => {
   const { origin, pathname } = new URL(event.request.url);
@@ -35,4 +37,65 @@ async function page() {
 
 async function file(request) {
   return (await caches.match(request, { cacheName: CACHE, ignoreVary: true })) ?? fetch(request);
+}
+
+// Every push must show a notification, or the browser ends the subscription.
+async function notify({
+  type,
+  conversation_id: conversation,
+  seq,
+  tag,
+  badge,
+  title,
+  sender,
+  body,
+}) {
+  const { inbox, profiles, words } = await cached(conversation).catch(() => ({}));
+  const row = inbox?.get(conversation);
+  const nameOf = (user) => profiles?.get(user)?.display_name ?? user;
+  const heading = title ?? row?.name ?? nameOf(sender ?? row?.counterpart) ?? "Hearth";
+  const from = sender && heading !== nameOf(sender) ? `\u2068${nameOf(sender)}\u2069: ` : "";
+  // The page tags its own notifications with the conversation too.
+  const same = { tag: conversation ?? tag };
+  const [shown] = await self.registration.getNotifications(same);
+  await self.registration.showNotification(heading, {
+    ...same,
+    body: from + (body || words?.[type] || ""),
+    data: { conversation, seq, path: conversation ? `#/c/${conversation}` : "#/" },
+    // A push may come twice. Only a newer message rings again.
+    renotify: seq > shown?.data.seq,
+  });
+  await navigator.setAppBadge?.(badge);
+}
+
+// Names and texts from the page's cache, of the account that knows the conversation.
+async function cached(conversation) {
+  const found = {};
+  for (const { name } of await indexedDB.databases()) {
+    if (!name.endsWith("/cache") || found.inbox?.has(conversation)) continue;
+    const database = await answer(indexedDB.open(name));
+    try {
+      for (const key of ["inbox", "profiles", "words"])
+        found[key] = await answer(database.transaction("values").objectStore("values").get(key));
+    } finally {
+      database.close();
+    }
+  }
+  return found;
+}
+
+function answer(request) {
+  return new Promise((resolve, reject) => {
+    request.onsuccess = () => resolve(request.result);
+    request.onerror = reject;
+  });
+}
+
+async function follow(notification) {
+  notification.close();
+  const { path } = notification.data;
+  const windows = await self.clients.matchAll({ type: "window", includeUncontrolled: true });
+  const tab = windows.find(({ url }) => new URL(url).pathname === "/");
+  tab?.postMessage({ path });
+  await (tab?.focus() ?? self.clients.openWindow(`/${path}`));
 }

@@ -98,7 +98,7 @@ export class Client {
   edit(
     conversation: string,
     seq: number,
-    content: Omit<MessageContent, "reply_to" | "thread">,
+    content: Omit<MessageContent, "reply_to" | "thread" | "attachments">,
     options?: SendOptions,
   ): Sent {
     const payload = { ...content, seq };

@@ -10,9 +10,17 @@ export interface Failure {
    * - `closed`: the client ended first. The outcome is unknown, and the store keeps the entry.
    * - `cancelled`: the program discarded the entry.
    * - `outbox_full`: nothing was queued.
-   * - `session_ended`: the device was removed, or its session was resumed elsewhere.
+   * - `rejected`: the mesh refuses an uploaded file. The message is the reason.
+   * - `session_ended`: the device was removed, its user suspended, or its session resumed elsewhere.
    */
-  code: ErrorCode | "unreachable" | "closed" | "cancelled" | "outbox_full" | "session_ended";
+  code:
+    | ErrorCode
+    | "unreachable"
+    | "closed"
+    | "cancelled"
+    | "outbox_full"
+    | "rejected"
+    | "session_ended";
   /** For people; the words may change. */
   message: string;
   retryAfterMs?: number;

@@ -2,7 +2,7 @@
  * Every JSON route of an edge, typed from docs/openapi.yaml. It needs no socket.
  *
  * A request goes from edge to edge until one answers or `httpTimeoutMs` is over. Repeating is safe,
- * with one exception: a lost answer may leave a second, unused group or invite link behind.
+ * with one exception: a lost answer may leave a second, unused group, link, hook or upload.
  */
 
 import { Rotation } from "./core/rotation.ts";

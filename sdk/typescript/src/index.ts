@@ -18,3 +18,4 @@ export { newMessageId, type SendOptions, type Sent } from "./sends.ts";
 export { MemoryStore } from "./store/memory.ts";
 export type { Store } from "./store.ts";
 export type * from "./types.gen.ts";
+export { FileUpload, type UploadOptions } from "./upload.ts";

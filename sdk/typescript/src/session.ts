@@ -44,6 +44,8 @@ export class Session {
   #timer: ReturnType<typeof setTimeout> | undefined;
   #isWriteQueued = false;
   #heardAt: number;
+  /** Why the edge shuts the user out. A close frame has no room for it. */
+  #forbidden: string | undefined;
 
   constructor(parts: Parts, connection: Connection, start: Start) {
     const { now, silenceMaxMs } = parts.settings;
@@ -59,7 +61,10 @@ export class Session {
     this.#socket = connection.socket;
     this.#socket.onmessage = ({ data }) => this.#read(data);
     this.#socket.onclose = ({ code, reason }) =>
-      this.end(CLOSE_CODES[code] ?? "unreachable", `connection closed: ${code} ${reason}`.trim());
+      this.end(
+        CLOSE_CODES[code] ?? "unreachable",
+        this.#forbidden ?? `connection closed: ${code} ${reason}`.trim(),
+      );
     if (start.ticket) this.#send(parts.syncs.resume(start.ticket));
     this.wake();
     void this.#renew(connection);
@@ -123,6 +128,8 @@ export class Session {
       this.#liveness.acknowledged();
     } else if (frame?.type === "goaway") {
       this.moveTo(frame.payload.alternatives, frame.payload.reconnect_after_ms);
+    } else if (frame?.type === "error" && !frame.re && !frame.conversation_id) {
+      this.#forbidden = frame.payload.code === "forbidden" ? frame.payload.message : undefined;
     }
     if (frame) receive(this.#parts, frame, this.#heardAt);
     this.wake();

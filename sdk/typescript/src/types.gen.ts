@@ -593,7 +593,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The user's devices in the region of this edge */
+        /** The user's devices in the region of this edge, and all that are registered for push */
         get: operations["listDevices"];
         put?: never;
         post?: never;
@@ -615,9 +615,537 @@ export interface paths {
         post?: never;
         /**
          * End the sessions of a device
-         * @description At all edges of the region, with 4003. Its tokens stay good. To ask again does no harm.
+         * @description At all edges of the region, with 4003. Its push registration goes too. Its tokens stay good. To ask again does no harm.
          */
         delete: operations["removeDevice"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/devices/{device_id}/push": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /**
+         * Say where a device receives pushes
+         * @description Replaces the device's registration. A user has at most 16; one more replaces the oldest.
+         */
+        put: operations["registerPush"];
+        post?: never;
+        /** Stop the pushes to a device */
+        delete: operations["unregisterPush"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/push/vapid": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The key with which a browser subscribes */
+        get: operations["readVapidKey"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/search": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Find messages that the caller may read
+         * @description docs/search.md gives the syntax and the lags.
+         */
+        get: operations["searchMessages"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/search/status": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The state of the nearest index, for tenant admins */
+        get: operations["readSearchStatus"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/search/rebuild": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Rebuild the zone's indexes while queries go on, for tenant admins
+         * @description At most once an hour.
+         */
+        post: operations["rebuildSearch"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/media": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Announce a file and get the URLs for its upload
+         * @description Send the whole file to `upload.url`, or each of `upload.parts` to its own URL. Then complete the upload.
+         */
+        post: operations["createMedia"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/media/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Describe a file and get the URLs for its download
+         * @description For its owner, and for users who can see a message or an avatar with it. Others get `not_found`.
+         */
+        get: operations["readMedia"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/media/{id}/upload": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Get fresh URLs for an upload, and learn which parts have arrived
+         * @description A completed upload is `conflict`.
+         */
+        get: operations["resumeUpload"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/media/{id}/complete": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Complete an upload
+         * @description It may be repeated. Missing bytes are `conflict`. While the state is `scanning`, ask again.
+         */
+        post: operations["completeUpload"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/blobs/{ticket}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * Download by a signed URL
+         * @description A `Range` header may name one range.
+         */
+        get: operations["readBlob"];
+        /** Upload by a signed URL */
+        put: operations["writeBlob"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/hooks": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List incoming webhooks */
+        get: operations["listHooks"];
+        put?: never;
+        /**
+         * Make an incoming webhook
+         * @description Admins and owners of a group or channel may. The URL is shown once.
+         */
+        post: operations["createHook"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/conversations/{id}/hooks/{hook_id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Delete an incoming webhook */
+        delete: operations["deleteHook"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/hooks/{secret}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Post as a hook
+         * @description The URL is the credential. The JSON may also come in the form field `payload`.
+         */
+        post: operations["postToHook"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/hooks/{secret}/{format}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /**
+         * Post as a hook
+         * @description For senders that append `/slack` or `/discord`. The body decides how it is read.
+         */
+        post: operations["postToHookWithSuffix"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscriptions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List outgoing webhooks */
+        get: operations["listSubscriptions"];
+        put?: never;
+        /**
+         * Make an outgoing webhook
+         * @description Members may subscribe to a conversation, and tenant admins to all. The secret is shown once.
+         */
+        post: operations["subscribe"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscriptions/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Delete an outgoing webhook */
+        delete: operations["unsubscribe"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscriptions/{id}/test": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Send one test event */
+        post: operations["testSubscription"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/subscriptions/{id}/dead-letters": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** List the events that were given up */
+        get: operations["listDeadLetters"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/bots": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /**
+         * List bots
+         * @description For tenant admins.
+         */
+        get: operations["listBots"];
+        put?: never;
+        /**
+         * Make a bot
+         * @description For tenant admins. The token is shown once.
+         */
+        post: operations["createBot"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/bots/{user}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /**
+         * Delete a bot
+         * @description For tenant admins.
+         */
+        delete: operations["deleteBot"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/reports": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Report a message that the caller may read */
+        post: operations["createReport"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/reports": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** Reports, newest first (moderators) */
+        get: operations["readReports"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/reports/{id}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        /** Act on a report (moderators) */
+        post: operations["resolveReport"];
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/reports/{id}/evidence": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        put?: never;
+        post?: never;
+        /** Erase the evidence of a report (tenant admins) */
+        delete: operations["eraseEvidence"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/suspensions": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The suspensions in force (moderators) */
+        get: operations["readSuspensions"];
+        put?: never;
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/suspensions/{user}": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        get?: never;
+        /** Suspend a user (moderators) */
+        put: operations["suspendUser"];
+        post?: never;
+        /** Lift a suspension (moderators) */
+        delete: operations["liftSuspension"];
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/rules": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The automatic rules (tenant admins) */
+        get: operations["readRules"];
+        /** Replace the automatic rules (tenant admins) */
+        put: operations["setRules"];
+        post?: never;
+        delete?: never;
+        options?: never;
+        head?: never;
+        patch?: never;
+        trace?: never;
+    };
+    "/v1/moderation/audit": {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        /** The audit stream, newest first (moderators) */
+        get: operations["readAudit"];
+        put?: never;
+        post?: never;
+        delete?: never;
         options?: never;
         head?: never;
         patch?: never;
@@ -948,6 +1476,10 @@ export interface components {
             epoch: number;
             /** @description The user. */
             sender: string;
+            /** @description The sender is a bot or an incoming webhook. No user can forge it. */
+            bot?: boolean;
+            /** @description The name under which a hook posted it. */
+            username?: string;
             /** @description From which device; empty when the sender's token named none. */
             device_id: string;
             /** @description When it was ordered, milliseconds since 1970. */
@@ -966,6 +1498,8 @@ export interface components {
             mentions?: string[];
             /** @description The sender's own JSON, byte for byte. */
             meta?: unknown;
+            /** @description Its files. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
             /** @description Appended again, with a new seq, after the loss and return of a region. */
             recovered?: boolean;
             /** @description When it was last edited, milliseconds since 1970. */
@@ -980,6 +1514,30 @@ export interface components {
             thread_replies?: number;
             /** @description The last of them. In history only. */
             thread_last_seq?: number;
+        };
+        /**
+         * @description In a send only `media_id` counts. A delivered message has name, type and size too, and never a URL.
+         * @example {
+         *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
+         *       "name": "lamp.jpg",
+         *       "content_type": "image/jpeg",
+         *       "bytes": 48213,
+         *       "width": 800,
+         *       "height": 600
+         *     }
+         */
+        AttachmentPayload: {
+            media_id: string;
+            /** @description As its uploader gave it. */
+            name?: string;
+            /** @description Detected from the content. */
+            content_type?: string;
+            /** @description The size of the download. */
+            bytes?: number;
+            /** @description Of an image, pixels. */
+            width?: number;
+            /** @description Of an image, pixels. */
+            height?: number;
         };
         /**
          * @example {
@@ -1138,7 +1696,7 @@ export interface components {
             conversation_id: string;
             /** @description The sender's own name for the message. Remembered 30 days. */
             client_msg_id: string;
-            /** @description 1..16384 bytes of UTF-8. */
+            /** @description Up to 16384 bytes of UTF-8. Empty only with attachments. */
             body: string;
             /** @description The seq that it replies to. */
             reply_to?: number | null;
@@ -1148,6 +1706,8 @@ export interface components {
             mentions?: string[];
             /** @description Any JSON of the sender's own, up to 4096 bytes. */
             meta?: unknown;
+            /** @description Ready files that the sender may read. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
         };
         /**
          * @example {
@@ -1277,6 +1837,8 @@ export interface components {
             avatar_media_id: string | null;
             /** @description A line of their own. */
             status_text: string | null;
+            /** @description It is a bot or an incoming webhook. */
+            bot?: boolean;
             settings: components["schemas"]["UserSettingsPayload"];
         };
         /**
@@ -1336,6 +1898,8 @@ export interface components {
             avatar_media_id: string | null;
             /** @description A line of their own. */
             status_text: string | null;
+            /** @description It is a bot or an incoming webhook. */
+            bot?: boolean;
         };
         /**
          * @example {
@@ -1503,6 +2067,8 @@ export interface components {
             user: string;
             /** @description The first tenant of the world when not given. */
             tenant?: string | null;
+            /** @description Their roles in the tenant, such as `tenant_admin` and `moderator`. */
+            roles?: string[];
         };
         /**
          * @example {
@@ -1543,6 +2109,335 @@ export interface components {
             last_seen_ms: number;
             /** @description Where. */
             region: string;
+        };
+        SearchResponse: {
+            hits: components["schemas"]["SearchHit"][];
+            /** @description The cursor of the next page; null on the last. */
+            next: string | null;
+            /** @description False when hits may be missing. */
+            complete: boolean;
+        };
+        SearchHit: {
+            conversation_id: components["schemas"]["ConversationId"];
+            seq: number;
+            sender: string;
+            /** @description When the message was sent. */
+            ts_ms: number;
+            /** @description At most 200 characters of the message as plain text. */
+            snippet: string;
+            /** @description Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap. */
+            highlights: number[][];
+        };
+        /**
+         * @example {
+         *       "name": "lamp.jpg",
+         *       "content_type": "image/jpeg",
+         *       "bytes": 48213
+         *     }
+         */
+        CreateMedia: {
+            /** @description 1..255 bytes, without control characters. */
+            name: string;
+            /** @description A hint. The content decides. */
+            content_type: string;
+            /** @description The exact size. At most 1 GiB by default. */
+            bytes: number;
+            /** @description Other content is rejected. */
+            sha256?: string | null;
+            /** @description Asks for parts of at least this size. Files over 64 MiB always get parts. */
+            part_bytes?: number | null;
+        };
+        /**
+         * @example {
+         *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
+         *       "upload": {
+         *         "method": "PUT",
+         *         "url": "https://edge.example.org/v1/blobs/TICKET",
+         *         "headers": {},
+         *         "expires_at_ms": 1767225900000
+         *       }
+         *     }
+         */
+        UploadResponse: {
+            media_id: string;
+            upload: components["schemas"]["Upload"];
+        };
+        /**
+         * @example {
+         *       "method": "PUT",
+         *       "url": "https://edge.example.org/v1/blobs/TICKET",
+         *       "headers": {},
+         *       "expires_at_ms": 1767225900000
+         *     }
+         */
+        Upload: {
+            /** @description PUT. */
+            method: string;
+            /** @description For the whole file. Signed: it takes no token. */
+            url: string;
+            /** @description Each request carries them. */
+            headers: {
+                [key: string]: string;
+            };
+            /** @description When the URLs expire. */
+            expires_at_ms: number;
+            /** @description All parts, in order. Absent for a small file. */
+            parts?: components["schemas"]["UploadPart"][];
+        };
+        /**
+         * @example {
+         *       "offset": 0,
+         *       "bytes": 8388608,
+         *       "url": "https://edge.example.org/v1/blobs/TICKET",
+         *       "uploaded": false
+         *     }
+         */
+        UploadPart: {
+            /** @description Of its first byte in the file. */
+            offset: number;
+            /** @description Its exact size. */
+            bytes: number;
+            /** @description Signed: it takes no token. */
+            url: string;
+            /** @description It has arrived whole, so a resumed upload skips it. */
+            uploaded: boolean;
+        };
+        /**
+         * @example {
+         *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
+         *       "state": "scanning",
+         *       "name": "lamp.jpg",
+         *       "content_type": "image/jpeg",
+         *       "bytes": 48213
+         *     }
+         */
+        MediaPayload: {
+            media_id: string;
+            state: components["schemas"]["MediaState"];
+            /** @description As its uploader gave it. */
+            name: string;
+            /** @description Once ready: detected from the content. */
+            content_type: string;
+            /** @description Once ready: the size of the download. */
+            bytes: number;
+            /** @description Of the download, in hex. */
+            sha256?: string;
+            /** @description Of an image, pixels. */
+            width?: number;
+            /** @description Of an image, pixels. */
+            height?: number;
+            /** @description Once ready. Signed: it takes no token. */
+            url?: string;
+            /** @description Of an image. At most 480 pixels on each side. */
+            thumbnail_url?: string;
+            /** @description When the URLs expire. */
+            expires_at_ms?: number;
+            /** @description Why it was rejected: size_mismatch, sha256_mismatch, type_denied, image_too_large or scanner. */
+            reason?: string;
+        };
+        /** @enum {string} */
+        MediaState: "uploading" | "scanning" | "ready" | "rejected";
+        Named: {
+            /** @description A hook's default `username`, or a bot's display name. */
+            name?: string | null;
+        };
+        Hook: {
+            hook_id: string;
+            /** @description The `sender` of its messages. */
+            user_id: string;
+            name: string | null;
+            /** @description Only when it is made. */
+            url?: string;
+            created_by: string;
+            created_ms: number;
+        };
+        HookList: {
+            hooks: components["schemas"]["Hook"][];
+        };
+        /** @description Without `body` it is read as Slack's or Discord's message. */
+        HookPost: {
+            body?: string;
+            text?: string;
+            client_msg_id?: string;
+            username?: string;
+        };
+        CreateSubscription: {
+            url: string;
+            events: components["schemas"]["WebhookEvent"][];
+            /** @description Left out for the whole tenant. */
+            conversation_id?: string | null;
+        };
+        /** @enum {string} */
+        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated";
+        Subscription: {
+            subscription_id: string;
+            url: string;
+            events: components["schemas"]["WebhookEvent"][];
+            conversation_id: string | null;
+            /**
+             * @description `gone`: the receiver answered 410. `left`: its maker left the conversation.
+             * @enum {string}
+             */
+            state: "active" | "gone" | "left";
+            /** @description Only when it is made. */
+            secret?: string;
+            created_by: string;
+            created_ms: number;
+        };
+        SubscriptionList: {
+            subscriptions: components["schemas"]["Subscription"][];
+        };
+        SubscriptionTest: {
+            delivered: boolean;
+            /** @description The receiver's HTTP status. */
+            status: number | null;
+            /** @description `status`, `unreachable` or `address_forbidden`. */
+            error: string | null;
+        };
+        DeadLetterList: {
+            dead_letters: components["schemas"]["DeadLetter"][];
+        };
+        DeadLetter: {
+            conversation_id: string;
+            /** @description The first event that was given up. */
+            from_ver: number;
+            /** @description The last one. */
+            to_ver: number;
+            failed_ms: number;
+            /** @description As in a test. */
+            status: number | null;
+            /** @description As in a test. */
+            error: string;
+        };
+        Bot: {
+            user_id: string;
+            name: string | null;
+            /** @description Only when it is made. */
+            token?: string;
+            created_by: string;
+            created_ms: number;
+        };
+        BotList: {
+            bots: components["schemas"]["Bot"][];
+        };
+        CreateReport: {
+            conversation_id: components["schemas"]["ConversationId"];
+            seq: number;
+            /** @description One line of at most 256 bytes. */
+            reason: string;
+            note?: string | null;
+        };
+        ReportCreated: {
+            report_id: string;
+        };
+        ReportPage: {
+            reports: components["schemas"]["ReportView"][];
+            next: string | null;
+        };
+        ReportView: {
+            report_id: string;
+            /** @enum {string} */
+            state: "open" | "resolved";
+            conversation_id: components["schemas"]["ConversationId"];
+            seq: number;
+            sender: string;
+            /** @description The reporter's, or the name of the rule. */
+            reason: string;
+            ts_ms: number;
+            actions: components["schemas"]["ReportDecision"][];
+            reporter?: string;
+            /** @enum {string} */
+            verdict?: "flag" | "hold" | "delete";
+            note?: string;
+            message?: components["schemas"]["MessageCopy"];
+            context?: components["schemas"]["MessageCopy"][];
+        };
+        ReportDecision: {
+            /** @enum {string} */
+            action: "dismiss" | "delete_message" | "suspend_user" | "release";
+            by: string;
+            ts_ms: number;
+        };
+        MessageCopy: {
+            seq: number;
+            sender: string;
+            ts_ms: number;
+            body: string;
+            reply_to?: number;
+            thread?: number;
+            mentions?: string[];
+            meta_json?: string;
+            media_ids?: string[];
+        };
+        ResolveReport: {
+            /** @enum {string} */
+            action: "dismiss" | "delete_message" | "suspend_user" | "release";
+            /** @description The suspended user sees it. */
+            reason?: string | null;
+            /** @description Without it the suspension lasts until it is lifted. */
+            duration_s?: number | null;
+        };
+        SuspensionList: {
+            suspensions: components["schemas"]["Suspension"][];
+        };
+        Suspension: {
+            user_id: string;
+            reason: string;
+            by: string;
+            ts_ms: number;
+            until_ms?: number;
+        };
+        SuspendUser: {
+            /** @description One line of at most 256 bytes. */
+            reason: string;
+            /** @description Without it the suspension lasts until it is lifted. */
+            duration_s?: number | null;
+        };
+        RuleList: {
+            rules: components["schemas"]["Rule"][];
+        };
+        Rule: {
+            name: string;
+            /** @enum {string} */
+            action: "flag" | "hold" | "delete";
+            when: components["schemas"]["RuleCondition"];
+        };
+        RuleCondition: components["schemas"]["WordsCondition"] | components["schemas"]["LinksCondition"] | components["schemas"]["RateCondition"] | components["schemas"]["ClassifierCondition"];
+        WordsCondition: {
+            /** @enum {string} */
+            kind: "words";
+            words: string[];
+        };
+        LinksCondition: {
+            /** @enum {string} */
+            kind: "links";
+            deny?: string[];
+            allow?: string[];
+        };
+        RateCondition: {
+            /** @enum {string} */
+            kind: "rate";
+            messages: number;
+            window_s: number;
+        };
+        ClassifierCondition: {
+            /** @enum {string} */
+            kind: "classifier";
+            url: string;
+            threshold: number;
+            token?: string;
+        };
+        AuditPage: {
+            entries: components["schemas"]["AuditEntry"][];
+            next: string | null;
+        };
+        AuditEntry: {
+            ts_ms: number;
+            action: string;
+            detail: {
+                [key: string]: unknown;
+            };
+            by?: string;
         };
         /**
          * @example {
@@ -1627,6 +2522,8 @@ export interface components {
             mentions?: string[];
             /** @description The sender's own JSON, byte for byte. */
             meta?: unknown;
+            /** @description Its files. An edit keeps them. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
         };
         /**
          * @example {
@@ -1965,7 +2862,7 @@ export interface components {
          * @description For programs. `protocol.md` says what each means.
          * @enum {string}
          */
-        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal";
+        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "unsupported" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal";
         /**
          * @example {
          *       "server_time_ms": 1767225600123
@@ -1997,7 +2894,7 @@ export interface components {
          *     }
          */
         MessageContent: {
-            /** @description 1..16384 bytes of UTF-8. */
+            /** @description Up to 16384 bytes of UTF-8. Empty only with attachments. */
             body: string;
             /** @description The seq that it replies to. */
             reply_to?: number;
@@ -2007,6 +2904,8 @@ export interface components {
             mentions?: string[];
             /** @description Any JSON of the sender's own, up to 4096 bytes. */
             meta?: unknown;
+            /** @description Ready files that the sender may read. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
         };
         /**
          * @example {
@@ -2027,6 +2926,8 @@ export interface components {
             mentions?: string[];
             /** @description Any JSON of the sender's own, up to 4096 bytes. */
             meta?: unknown;
+            /** @description Changes nothing. */
+            attachments?: components["schemas"]["AttachmentPayload"][];
         };
         /**
          * @example {
@@ -2195,6 +3096,7 @@ export type CreateInvite = components['schemas']['CreateInvite'];
 export type InviteResponse = components['schemas']['InviteResponse'];
 export type HistoryResponse = components['schemas']['HistoryResponse'];
 export type MessagePayload = components['schemas']['MessagePayload'];
+export type AttachmentPayload = components['schemas']['AttachmentPayload'];
 export type ReactionEntry = components['schemas']['ReactionEntry'];
 export type ChangesResponse = components['schemas']['ChangesResponse'];
 export type ChangeMembers = components['schemas']['ChangeMembers'];
@@ -2227,6 +3129,46 @@ export type DevTokenRequest = components['schemas']['DevTokenRequest'];
 export type DevTokenResponse = components['schemas']['DevTokenResponse'];
 export type DevicesResponse = components['schemas']['DevicesResponse'];
 export type DeviceView = components['schemas']['DeviceView'];
+export type SearchResponse = components['schemas']['SearchResponse'];
+export type SearchHit = components['schemas']['SearchHit'];
+export type CreateMedia = components['schemas']['CreateMedia'];
+export type UploadResponse = components['schemas']['UploadResponse'];
+export type Upload = components['schemas']['Upload'];
+export type UploadPart = components['schemas']['UploadPart'];
+export type MediaPayload = components['schemas']['MediaPayload'];
+export type MediaState = components['schemas']['MediaState'];
+export type Named = components['schemas']['Named'];
+export type Hook = components['schemas']['Hook'];
+export type HookList = components['schemas']['HookList'];
+export type HookPost = components['schemas']['HookPost'];
+export type CreateSubscription = components['schemas']['CreateSubscription'];
+export type WebhookEvent = components['schemas']['WebhookEvent'];
+export type Subscription = components['schemas']['Subscription'];
+export type SubscriptionList = components['schemas']['SubscriptionList'];
+export type SubscriptionTest = components['schemas']['SubscriptionTest'];
+export type DeadLetterList = components['schemas']['DeadLetterList'];
+export type DeadLetter = components['schemas']['DeadLetter'];
+export type Bot = components['schemas']['Bot'];
+export type BotList = components['schemas']['BotList'];
+export type CreateReport = components['schemas']['CreateReport'];
+export type ReportCreated = components['schemas']['ReportCreated'];
+export type ReportPage = components['schemas']['ReportPage'];
+export type ReportView = components['schemas']['ReportView'];
+export type ReportDecision = components['schemas']['ReportDecision'];
+export type MessageCopy = components['schemas']['MessageCopy'];
+export type ResolveReport = components['schemas']['ResolveReport'];
+export type SuspensionList = components['schemas']['SuspensionList'];
+export type Suspension = components['schemas']['Suspension'];
+export type SuspendUser = components['schemas']['SuspendUser'];
+export type RuleList = components['schemas']['RuleList'];
+export type Rule = components['schemas']['Rule'];
+export type RuleCondition = components['schemas']['RuleCondition'];
+export type WordsCondition = components['schemas']['WordsCondition'];
+export type LinksCondition = components['schemas']['LinksCondition'];
+export type RateCondition = components['schemas']['RateCondition'];
+export type ClassifierCondition = components['schemas']['ClassifierCondition'];
+export type AuditPage = components['schemas']['AuditPage'];
+export type AuditEntry = components['schemas']['AuditEntry'];
 export type Hello = components['schemas']['Hello'];
 export type HelloLimits = components['schemas']['HelloLimits'];
 export type EditedPayload = components['schemas']['EditedPayload'];
@@ -3182,7 +4124,12 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content: {
-                    "application/json": components["schemas"]["DevicesResponse"];
+                    "application/json": components["schemas"]["DevicesResponse"] & {
+                        devices?: {
+                            /** @description The provider of its push registration: `fcm`, `apns` or `webpush`. */
+                            push: string | null;
+                        }[];
+                    };
                 };
             };
         };
@@ -3204,6 +4151,881 @@ export interface operations {
                     [name: string]: unknown;
                 };
                 content?: never;
+            };
+        };
+    };
+    registerPush: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                device_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": {
+                    preview?: components["schemas"]["PushPreview"];
+                    /** @description The device gets no notification between these local times. */
+                    quiet_hours?: {
+                        from: string;
+                        to: string;
+                        /** @description An IANA name, such as `Europe/Berlin`. */
+                        time_zone: string;
+                    } | null;
+                } & ({
+                    /** @constant */
+                    provider: "fcm";
+                    token: string;
+                } | {
+                    /** @constant */
+                    provider: "apns";
+                    token: string;
+                    /** @description The app's bundle id. */
+                    topic: string;
+                    /** @enum {string} */
+                    environment: "production" | "sandbox" | "development";
+                } | {
+                    /** @constant */
+                    provider: "webpush";
+                    /** @description The JSON of a browser's `PushSubscription`. */
+                    subscription: {
+                        /** @description A public HTTPS address. */
+                        endpoint: string;
+                        keys: {
+                            /** @description 65 bytes, base64url. */
+                            p256dh: string;
+                            /** @description 16 bytes, base64url. */
+                            auth: string;
+                        };
+                    };
+                });
+            };
+        };
+        responses: {
+            /** @description It is registered. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    unregisterPush: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                device_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description It has no registration. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    readVapidKey: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The same at every edge. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @description The `applicationServerKey`: a point of P-256, base64url. */
+                        public_key: string;
+                    };
+                };
+            };
+        };
+    };
+    searchMessages: {
+        parameters: {
+            query: {
+                /** @description At most 32 words, `"phrases"` and `prefixes*`. A message must match all of them. */
+                q: string;
+                conversation_id?: components["schemas"]["ConversationId"];
+                sender?: string;
+                /** @description Exclusive. */
+                before_ms?: number;
+                /** @description Exclusive. */
+                after_ms?: number;
+                order?: "newest" | "best";
+                /** @description More than 100 counts as 100. */
+                limit?: number;
+                /** @description The `next` of the page before. */
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page of hits. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SearchResponse"];
+                };
+            };
+        };
+    };
+    readSearchStatus: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Of the node that answers. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        /** @enum {string} */
+                        engine: "embedded" | "opensearch";
+                        region: string;
+                        /** @description Rises with each rebuild. */
+                        generation: number;
+                        /** @description The index has caught up with the logs. */
+                        current: boolean;
+                        rebuilding: boolean;
+                    };
+                };
+            };
+        };
+    };
+    rebuildSearch: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The order is in the log. */
+            202: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": {
+                        ordered_ms: number;
+                    };
+                };
+            };
+        };
+    };
+    createMedia: {
+        parameters: {
+            query?: {
+                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                proxy?: boolean;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateMedia"];
+            };
+        };
+        responses: {
+            /** @description The upload. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UploadResponse"];
+                };
+            };
+        };
+    };
+    readMedia: {
+        parameters: {
+            query?: {
+                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                proxy?: boolean;
+            };
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MediaPayload"];
+                };
+            };
+        };
+    };
+    resumeUpload: {
+        parameters: {
+            query?: {
+                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                proxy?: boolean;
+            };
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The upload. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["UploadResponse"];
+                };
+            };
+        };
+    };
+    completeUpload: {
+        parameters: {
+            query?: {
+                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                proxy?: boolean;
+            };
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["MediaPayload"];
+                };
+            };
+        };
+    };
+    readBlob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                ticket: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The file. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "*/*": unknown;
+                };
+            };
+            /** @description The range. */
+            206: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "*/*": unknown;
+                };
+            };
+        };
+    };
+    writeBlob: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                ticket: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/octet-stream": string;
+            };
+        };
+        responses: {
+            /** @description The bytes are stored. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    listHooks: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The hooks, without their URLs. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["HookList"];
+                };
+            };
+        };
+    };
+    createHook: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Named"];
+            };
+        };
+        responses: {
+            /** @description The hook, with its URL. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Hook"];
+                };
+            };
+        };
+    };
+    deleteHook: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: components["parameters"]["ConversationId"];
+                hook_id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its URL no longer works. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    postToHook: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Counts as `client_msg_id`. */
+                "Idempotency-Key"?: string;
+            };
+            path: {
+                secret: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HookPost"];
+            };
+        };
+        responses: {
+            /** @description The ack, or `ok` for a body of Slack's shape. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AckPayload"];
+                    "text/plain": string;
+                };
+            };
+        };
+    };
+    postToHookWithSuffix: {
+        parameters: {
+            query?: never;
+            header?: {
+                /** @description Counts as `client_msg_id`. */
+                "Idempotency-Key"?: string;
+            };
+            path: {
+                secret: string;
+                format: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["HookPost"];
+            };
+        };
+        responses: {
+            /** @description The ack, or `ok` for a body of Slack's shape. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AckPayload"];
+                    "text/plain": string;
+                };
+            };
+        };
+    };
+    listSubscriptions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The caller's own; for a tenant admin, all. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SubscriptionList"];
+                };
+            };
+        };
+    };
+    subscribe: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateSubscription"];
+            };
+        };
+        responses: {
+            /** @description The subscription, with its secret. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Subscription"];
+                };
+            };
+        };
+    };
+    unsubscribe: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description No further attempt begins. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    testSubscription: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description How the attempt ended. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SubscriptionTest"];
+                };
+            };
+        };
+    };
+    listDeadLetters: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The last 200 ranges, oldest first. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["DeadLetterList"];
+                };
+            };
+        };
+    };
+    listBots: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The bots, without their tokens. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["BotList"];
+                };
+            };
+        };
+    };
+    createBot: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: {
+            content: {
+                "application/json": components["schemas"]["Named"];
+            };
+        };
+        responses: {
+            /** @description The bot, with its token. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Bot"];
+                };
+            };
+        };
+    };
+    deleteBot: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                user: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Its token, sessions and subscriptions end. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    createReport: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["CreateReport"];
+            };
+        };
+        responses: {
+            /** @description Moderators have it, with a copy of the message. A repeat has the same id. */
+            201: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportCreated"];
+                };
+            };
+        };
+    };
+    readReports: {
+        parameters: {
+            query?: {
+                state?: "open" | "resolved";
+                limit?: number;
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page. With `state` it may be empty before the end. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportPage"];
+                };
+            };
+        };
+    };
+    resolveReport: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["ResolveReport"];
+            };
+        };
+        responses: {
+            /** @description The report after the action. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["ReportView"];
+                };
+            };
+        };
+    };
+    eraseEvidence: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                id: string;
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description The report stays without it. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    readSuspensions: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All of them. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["SuspensionList"];
+                };
+            };
+        };
+    };
+    suspendUser: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                user: components["parameters"]["UserId"];
+            };
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["SuspendUser"];
+            };
+        };
+        responses: {
+            /** @description Every edge keeps them out within about 3 s. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["Suspension"];
+                };
+            };
+        };
+    };
+    liftSuspension: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path: {
+                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                user: components["parameters"]["UserId"];
+            };
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description Every edge admits them within about 3 s. */
+            204: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content?: never;
+            };
+        };
+    };
+    readRules: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description All of them. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleList"];
+                };
+            };
+        };
+    };
+    setRules: {
+        parameters: {
+            query?: never;
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody: {
+            content: {
+                "application/json": components["schemas"]["RuleList"];
+            };
+        };
+        responses: {
+            /** @description They apply to every later message and edit. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["RuleList"];
+                };
+            };
+        };
+    };
+    readAudit: {
+        parameters: {
+            query?: {
+                limit?: number;
+                cursor?: string;
+            };
+            header?: never;
+            path?: never;
+            cookie?: never;
+        };
+        requestBody?: never;
+        responses: {
+            /** @description A page. */
+            200: {
+                headers: {
+                    [name: string]: unknown;
+                };
+                content: {
+                    "application/json": components["schemas"]["AuditPage"];
+                };
             };
         };
     };

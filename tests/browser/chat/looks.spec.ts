@@ -2,7 +2,7 @@
 
 import { expect } from "@playwright/test";
 import { test } from "./support/stage.ts";
-import { NARROW, type Tab, WIDE } from "./support/tab.ts";
+import { NARROW, WIDE } from "./support/tab.ts";
 import type { User } from "./support/user.ts";
 
 test("the views fit a phone, and turn round for Arabic", async ({ stage }) => {
@@ -22,42 +22,28 @@ test("the views fit a phone, and turn round for Arabic", async ({ stage }) => {
 
   await page.setViewportSize(NARROW);
   await expect(tab.message("one sky")).toBeInViewport();
-  await fits(tab, "conversation");
+  await tab.fits("conversation");
   await page.getByRole("link", { name: "1 reply" }).click();
   await expect(page.getByRole("feed", { name: "Thread" })).toContainText("blankets");
-  await fits(tab, "thread");
+  await tab.fits("thread");
   await tab.press("Close", "Details");
-  await fits(tab, "details");
+  await tab.fits("details");
   await tab.press("Close", "Back to conversations");
-  await fits(tab, "inbox");
+  await tab.fits("inbox");
   await tab.press("Settings");
   await page.getByLabel("Language").selectOption("Deutsch");
   await expect(tab.dialog).toContainText("Einstellungen");
-  await fits(tab, "settings in German");
+  await tab.fits("settings in German");
 
   await page.getByLabel("Sprache").selectOption("العربية");
   await tab.press("إغلاق");
   await tab.inboxRow("Stargazers").click();
-  await fits(tab, "conversation in Arabic");
+  await tab.fits("conversation in Arabic");
   await page.setViewportSize(WIDE);
   await tab.press("التفاصيل");
   expect((await page.getByRole("navigation").boundingBox())?.x).toBeGreaterThan(WIDE.width / 2);
   await tab.inspect("details in Arabic");
 });
-
-async function fits(tab: Tab, view: string): Promise<void> {
-  // A phone has no pointer that rests on a message.
-  await tab.page.mouse.move(0, 0);
-  await tab.inspect(`narrow ${view}`);
-  const overflowing = await tab.page
-    .locator("html, nav, main, dialog, .feed, .details")
-    .evaluateAll((all) =>
-      all
-        .filter((box) => box.scrollWidth > box.clientWidth)
-        .map((box) => `${box.tagName}.${box.className}`),
-    );
-  expect(overflowing, view).toEqual([]);
-}
 
 async function furnish(person: (name: string) => Promise<User>): Promise<string> {
   const nora = await person("Nora Lindqvist");

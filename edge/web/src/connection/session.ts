@@ -16,6 +16,10 @@ export let cache: Database;
 
 export const state = signal<State>({ phase: "connecting", behind: false, storeFailed: false });
 export const online = computed(() => state.value.phase === "online");
+/** The moderator's reason, while the user is suspended. */
+export const suspension = computed(
+  () => /you are suspended: (.*)/.exec(state.value.error?.message ?? "")?.[1],
+);
 
 export function openSession(signedIn: Account, listener: Listener): void {
   account = signedIn;

@@ -10,6 +10,8 @@ export interface Account {
   name?: string;
   /** Absent after a dev login. */
   issuer?: Issuer;
+  /** Chosen at a dev login. */
+  roles?: string[];
 }
 
 /** True when the provider gives no more tokens. Outbox and drafts wait for the next sign-in. */
@@ -39,15 +41,16 @@ export function signedIn(account: Account, token: string): Account {
   return account;
 }
 
-export async function devLogin(user: string): Promise<Account> {
-  return signedIn({ user }, await devToken(user));
+export async function devLogin(user: string, admin: boolean): Promise<Account> {
+  const account = { user, roles: admin ? ["tenant_admin"] : undefined };
+  return signedIn(account, await devToken(account));
 }
 
 export async function freshToken(account: Account): Promise<string> {
   const token = firstToken;
   firstToken = undefined;
   if (token) return token;
-  if (!account.issuer) return devToken(account.user);
+  if (!account.issuer) return devToken(account);
   return (await import("./oidc.ts")).refresh(account.issuer, scopeOf(account));
 }
 
@@ -71,9 +74,9 @@ async function wipe(scope: string): Promise<void> {
 }
 
 /** From any edge, because the page's own may be dead. */
-async function devToken(user: string): Promise<string> {
+async function devToken({ user, roles }: Account): Promise<string> {
   const headers = { "Content-Type": "application/json" };
-  const request = { method: "POST", headers, body: JSON.stringify({ user }) };
+  const request = { method: "POST", headers, body: JSON.stringify({ user, roles }) };
   const ask = ([edge, ...others]: string[]): Promise<Response> =>
     fetch(`${edge}/v1/dev/token`, request).catch((error) =>
       others.length > 0 ? ask(others) : Promise.reject(error),

@@ -60,7 +60,15 @@ function withReaction(message: Message, entry: ReactionEntry): Message {
 }
 
 function deleted(message: Message): Message {
-  return { ...message, deleted: true, body: "", mentions: [], meta: undefined, reactions: [] };
+  return {
+    ...message,
+    deleted: true,
+    body: "",
+    mentions: [],
+    meta: undefined,
+    attachments: undefined,
+    reactions: [],
+  };
 }
 
 function countReply(root: Message, reply: Message): Message {

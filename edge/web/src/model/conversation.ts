@@ -11,6 +11,7 @@ import {
 } from "@hearth/client";
 import { batch, computed, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
+import { go, openId, paths } from "../route.ts";
 import { amend, type Change } from "./changes.ts";
 import * as inbox from "./inbox.ts";
 import { Receipts } from "./receipts.ts";
@@ -48,6 +49,7 @@ export class Conversation {
   private readonly quoted = signal<Message[]>([]);
   private readonly asked = new Set<number>();
   private groupReads = 0;
+  private wanted?: Target;
   private readonly saveSoon = coalesce(300, () => this.save());
   private readonly readGroupSoon = coalesce(150, () => inBackground(this.readGroup()));
 
@@ -65,8 +67,18 @@ export class Conversation {
     if (!this.cursor && !inbox.row(this.id)) await inbox.firstPage;
     const row = inbox.row(this.id);
     this.firstUnread.value = row && inbox.unread(row) > 0 ? row.read_seq + 1 : undefined;
-    const target = { seq: this.timeline.position ?? this.firstUnread.value };
+    const target = this.wanted ?? { seq: this.timeline.position ?? this.firstUnread.value };
     await (this.cursor ? this.timeline.jump(target) : this.reload(target));
+    this.wanted = undefined;
+  }
+
+  /** Brings the user to a message, from wherever they are. */
+  async reveal(seq: number): Promise<void> {
+    const isOpen = openId() === this.id;
+    this.wanted = { seq, focus: true, found: true };
+    go(paths.conversation(this.id));
+    // Otherwise the new view enters.
+    if (isOpen) await this.enter();
   }
 
   /** Reads what no `sync` brings, and what failed while the page was offline. */

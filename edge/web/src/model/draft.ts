@@ -1,12 +1,20 @@
 // What the user is writing in one conversation or thread. It leaves only when the outbox has it.
 
-import { type MessagePayload as Message, newMessageId, type Operation } from "@hearth/client";
+import {
+  type MessagePayload as Message,
+  type MessageContent,
+  newMessageId,
+  type Operation,
+} from "@hearth/client";
 import { type Signal, signal } from "@preact/signals";
 import { scoped, tabs } from "../connection/session.ts";
 import { recall, remember } from "../storage/local.ts";
+import { t } from "../text/language.ts";
 import { mentionsIn } from "../text/mentions.ts";
+import { attempt } from "./notices.ts";
 import { enqueue } from "./outbox.ts";
 import { coalesce } from "./schedule.ts";
+import { Upload } from "./upload.ts";
 
 interface Content {
   text: string;
@@ -17,14 +25,33 @@ interface Content {
   editing?: { seq: number; meta?: unknown; before: Content };
 }
 
+/** A submitted message that waits for its files. The field is free for the next one. */
+interface Held {
+  payload: MessageContent;
+  uploads: Upload[];
+}
+
+/** The protocol's limit for a message. */
+const FILES_MAX = 10;
+
+/** Drafts with files outlive their view, so that the uploads go on. A reload would lose the files. */
+const withFiles = new Map<string, Draft>();
+addEventListener("beforeunload", (event) => withFiles.size > 0 && event.preventDefault());
+
 const keyOf = (conversation: string, thread = 0) => scoped(`draft/${conversation}/${thread}`);
 
 export function savedText(conversation: string): string | undefined {
   return recall<Content>(keyOf(conversation))?.text;
 }
 
+export function draftOf(conversation: string, thread?: number): Draft {
+  return withFiles.get(keyOf(conversation, thread)) ?? new Draft(conversation, thread);
+}
+
 export class Draft {
   readonly content: Signal<Content>;
+  readonly uploads = signal<Upload[]>([]);
+  readonly held = signal<Held[]>([]);
   /** The start of the text that is on its way to the outbox. The user may type on behind it. */
   private submitted = "";
   private unsaved = false;
@@ -35,6 +62,11 @@ export class Draft {
     private readonly thread?: number,
   ) {
     this.content = signal(recall<Content>(keyOf(conversation, thread)) ?? { text: "" });
+  }
+
+  get isEmpty(): boolean {
+    const { text, editing } = this.content.value;
+    return !text.trim() && (Boolean(editing) || this.uploads.value.length === 0);
   }
 
   type(text: string): void {
@@ -56,11 +88,31 @@ export class Draft {
     this.set(editing?.before ?? { text });
   }
 
+  async attach(files: File[]): Promise<void> {
+    if (this.uploads.value.length + files.length > FILES_MAX) throw new Error(t.tooManyFiles);
+    const uploads = files.map((file) => {
+      const upload: Upload = new Upload(file, () =>
+        attempt(this.sendIfReady(this.holderOf(upload))),
+      );
+      return upload;
+    });
+    this.setFiles([...this.uploads.value, ...uploads], this.held.value);
+  }
+
+  /** A message that waited for the file returns to the field. */
+  detach(upload: Upload): void {
+    const held = this.holderOf(upload);
+    if (held) this.takeBack(held);
+    upload.cancel();
+    this.setFiles(except(upload, this.uploads.value), this.held.value);
+  }
+
   /** `users` are those whom the text may mention. */
   async submit(users: string[]): Promise<void> {
     const sent = this.content.value;
     // An edit replaces the whole message, so it cannot go in parts. The new words stay in the field.
     if (sent.editing && this.submitted) return;
+    if (!sent.editing && !this.submitted && this.uploads.value.length > 0) return this.hold(users);
     const taken = without(this.submitted, sent.text);
     if (!taken.trim()) return;
     const id = sent.sentAs ?? newMessageId();
@@ -77,7 +129,8 @@ export class Draft {
 
   /** Synchronous, so it works while the page closes. An untouched draft overwrites no other tab's. */
   save(): void {
-    const content = this.content.peek();
+    // After a reload, the words of held messages are a draft again.
+    const content = this.held.peek().reduceRight(withWordsOf, this.content.peek());
     if (this.unsaved)
       remember(
         keyOf(this.conversation, this.thread),
@@ -88,11 +141,55 @@ export class Draft {
 
   /** Follows another tab, unless the user is writing in this one. */
   adopt({ key }: StorageEvent): void {
+    if (this.held.value.length > 0) return;
     if (key === keyOf(this.conversation, this.thread) && !this.unsaved && !this.submitted)
       this.content.value = recall<Content>(key) ?? { text: "" };
   }
 
-  private operation(body: string, users: string[]): Operation {
+  private async hold(users: string[]): Promise<void> {
+    const { payload } = this.operation(this.content.value.text.trimEnd(), users);
+    const held = { payload, uploads: this.uploads.value };
+    this.setFiles([], [...this.held.value, held]);
+    this.set({ text: "" });
+    await this.sendIfReady(held);
+  }
+
+  private async sendIfReady(held: Held | undefined): Promise<void> {
+    const attachments = held?.uploads.flatMap(({ attachment }) => attachment.value ?? []);
+    if (!held || attachments?.length !== held.uploads.length) return;
+    const payload = { ...held.payload, attachments };
+    try {
+      await enqueue({ conversation: this.conversation, type: "message.send", payload });
+    } catch (error) {
+      this.takeBack(held);
+      throw error;
+    }
+    this.setFiles(this.uploads.value, except(held, this.held.value));
+    this.set(this.content.value);
+    this.save();
+  }
+
+  private takeBack(held: Held): void {
+    this.setFiles([...held.uploads, ...this.uploads.value], except(held, this.held.value));
+    this.set(withWordsOf(this.content.value, held));
+  }
+
+  private holderOf(upload: Upload): Held | undefined {
+    return this.held.value.find(({ uploads }) => uploads.includes(upload));
+  }
+
+  private setFiles(uploads: Upload[], held: Held[]): void {
+    this.uploads.value = uploads;
+    this.held.value = held;
+    const key = keyOf(this.conversation, this.thread);
+    if (uploads.length + held.length > 0) withFiles.set(key, this);
+    else withFiles.delete(key);
+  }
+
+  private operation(
+    body: string,
+    users: string[],
+  ): Extract<Operation, { payload: MessageContent }> {
     const { conversation, thread } = this;
     const { editing, replyTo } = this.content.value;
     const said = { body, mentions: mentionsIn(body, users) };
@@ -129,6 +226,17 @@ function remainder(now: Content, sent: Content, taken: string): Content {
       editing: { ...now.editing, before: remainder(now.editing.before, sent, taken) },
     };
   return { text, replyTo: now.replyTo === sent.replyTo ? undefined : now.replyTo };
+}
+
+function withWordsOf(content: Content, held: Held): Content {
+  const { editing, text, replyTo = held.payload.reply_to } = content;
+  if (editing)
+    return { ...content, editing: { ...editing, before: withWordsOf(editing.before, held) } };
+  return { text: [held.payload.body, text].filter(Boolean).join("\n"), replyTo };
+}
+
+function except<T>(one: T, all: T[]): T[] {
+  return all.filter((other) => other !== one);
 }
 
 function without(prefix: string, text: string): string {

@@ -10,6 +10,7 @@ import type {
 } from "@hearth/client";
 import { computed, effect, signal } from "@preact/signals";
 import { cache, http, me, tabs } from "../connection/session.ts";
+import { wordsOf } from "../text/files.ts";
 import { nameOf } from "./people.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
@@ -182,12 +183,13 @@ function changeOf(row: Row, event: ClientEvent): Partial<Row> | undefined {
   }
 }
 
-function withMessage(row: Row, { seq, sender, ts_ms, body, mentions }: MessagePayload): Row {
+function withMessage(row: Row, message: MessagePayload): Row {
+  const { seq, sender, ts_ms, mentions } = message;
   const next = {
     ...row,
     head_seq: Math.max(row.head_seq, seq),
     last_ts_ms: ts_ms,
-    last: { seq, sender, ts_ms, preview: body.slice(0, PREVIEW_CHARS) },
+    last: { seq, sender, ts_ms, preview: wordsOf(message).slice(0, PREVIEW_CHARS) },
     mentions: row.mentions + (mentions?.includes(me) ? 1 : 0),
   };
   return readUpTo(next, sender === me ? seq : 0);

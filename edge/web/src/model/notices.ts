@@ -3,12 +3,13 @@
 import type { ClientEvent, EventOf, Failure } from "@hearth/client";
 import { signal } from "@preact/signals";
 import { me } from "../connection/session.ts";
-import { go, openId, paths } from "../route.ts";
-import { stored } from "../storage/local.ts";
+import { openId, paths } from "../route.ts";
+import { wordsOf } from "../text/files.ts";
 import { isolate, t } from "../text/language.ts";
 import { excerpt } from "../text/markdown.tsx";
 import * as inbox from "./inbox.ts";
 import { availability, nameOf } from "./people.ts";
+import { notifySystem } from "./push.ts";
 import { coalesce } from "./schedule.ts";
 
 export interface Toast {
@@ -22,7 +23,6 @@ const TOAST_MS = 8_000;
 
 export const toasts = signal<Toast[]>([]);
 export const announcement = signal("");
-export const systemNotifications = stored("notifications", false);
 export const visible = signal(!document.hidden);
 document.addEventListener("visibilitychange", () => {
   visible.value = !document.hidden;
@@ -56,7 +56,8 @@ function notify({ conversation, payload }: EventOf<"message">): void {
   const inView = visible.value && openId() === conversation;
   if (quiet && !inView) return;
   const sender = nameOf(payload.sender);
-  const line = `${isolate(sender)}: ${excerpt(payload.body)}`;
+  const words = excerpt(wordsOf(payload));
+  const line = `${isolate(sender)}: ${words}`;
   unannounced = { count: unannounced.count + 1, last: line };
   announceSoon();
   if (inView) return;
@@ -64,20 +65,21 @@ function notify({ conversation, payload }: EventOf<"message">): void {
     ? paths.thread(conversation, payload.thread)
     : paths.conversation(conversation);
   const notice = {
-    text: row.name ? line : excerpt(payload.body),
+    text: row.name ? line : words,
     from: { conversation, path, title: row.name ?? sender },
   };
   if (visible.value) toast(notice);
-  else notifySystem(notice);
+  else notifySystem(notice.from.title, notice.text, { conversation, path, seq: payload.seq });
 }
 
 export function dismiss(gone: Toast): void {
   toasts.value = toasts.value.filter((toast) => toast !== gone);
 }
 
-export function explain(error: unknown): string {
+/** `texts` come before the general ones. */
+export function explain(error: unknown, texts: Record<string, string> = {}): string {
   const { code, message } = error as Failure;
-  return (t.errors as Record<string, string>)[code] ?? message;
+  return texts[code] ?? (t.errors as Record<string, string>)[code] ?? message;
 }
 
 /** For what the user asked for: a failure is never silent. */
@@ -89,18 +91,4 @@ function toast(next: Toast): void {
   const others = toasts.value.filter(({ from }) => from?.conversation !== next.from?.conversation);
   toasts.value = [...others, next].slice(-TOASTS_MAX);
   setTimeout(() => dismiss(next), TOAST_MS);
-}
-
-function notifySystem({ text, from }: Required<Toast>): void {
-  if (!systemNotifications.value) return;
-  try {
-    // The tag makes one notification of those that several tabs show.
-    new Notification(from.title, { body: text, tag: from.conversation }).onclick = () => {
-      focus();
-      go(from.path);
-    };
-  } catch {
-    // Phones let only a service worker notify.
-    systemNotifications.value = false;
-  }
 }

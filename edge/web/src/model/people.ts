@@ -11,6 +11,7 @@ import type {
 import { type Signal, signal } from "@preact/signals";
 import { account, cache, http, me, scoped, tabs } from "../connection/session.ts";
 import { recall, remember, stored } from "../storage/local.ts";
+import { t } from "../text/language.ts";
 import { coalesce, inBackground } from "./schedule.ts";
 
 const PROFILES_MAX = 2_000;
@@ -42,6 +43,8 @@ export function profile(user: string): UserPayload | undefined {
 }
 
 export function nameOf(user: string): string {
+  // A hook has no profile, and its id says nothing to people.
+  if (user.startsWith("hook:")) return t.bot;
   return profile(user)?.display_name ?? user;
 }
 

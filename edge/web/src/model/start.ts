@@ -10,6 +10,7 @@ import * as inbox from "./inbox.ts";
 import * as notices from "./notices.ts";
 import * as outbox from "./outbox.ts";
 import * as people from "./people.ts";
+import * as push from "./push.ts";
 import { inBackground } from "./schedule.ts";
 import * as typing from "./typing.ts";
 
@@ -17,6 +18,7 @@ import * as typing from "./typing.ts";
 export async function start(account: Account): Promise<void> {
   openSession(account, { event: (event) => batch(() => dispatch(event)), elected, signedOut });
   await Promise.all([people.restore(), inbox.restore()]);
+  push.start();
   refresh();
 }
 
@@ -26,7 +28,7 @@ function dispatch(event: ClientEvent): void {
     if (event.state.phase === "online" && event.state.edge) http.prefer(event.state.edge);
   }
   if (event.type === "connected") refresh();
-  for (const part of [notices, inbox, outbox, people, typing]) part.apply(event);
+  for (const part of [notices, inbox, outbox, people, push, typing]) part.apply(event);
   if ("conversation" in event && event.conversation) opened.get(event.conversation)?.apply(event);
 }
 

@@ -20,6 +20,8 @@ export interface Window {
 export interface Target {
   seq?: number;
   focus?: boolean;
+  /** The user has searched for this message, so it stands out. */
+  found?: boolean;
 }
 
 export class Timeline {

@@ -11,6 +11,7 @@ const formats = computed(() => {
   return {
     clock: new Intl.DateTimeFormat(tag, { timeStyle: "short" }),
     date: new Intl.DateTimeFormat(tag, { month: "short", day: "numeric" }),
+    year: new Intl.DateTimeFormat(tag, { dateStyle: "medium" }),
     day: new Intl.DateTimeFormat(tag, { dateStyle: "full" }),
     relative: new Intl.RelativeTimeFormat(tag, { numeric: "auto" }),
   };
@@ -30,7 +31,8 @@ export function day(ms: number): string {
   return days >= -1 ? formats.value.relative.format(days, "day") : formats.value.day.format(ms);
 }
 
-/** The time if it is today, else the date. */
+/** The time if it is today, else the date; with its year if that is in doubt. */
 export function brief(ms: number): string {
-  return daysBetween(ms, Date.now()) === 0 ? clock(ms) : formats.value.date.format(ms);
+  const days = daysBetween(ms, Date.now());
+  return days === 0 ? clock(ms) : formats.value[days > 300 ? "year" : "date"].format(ms);
 }

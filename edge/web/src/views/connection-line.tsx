@@ -1,7 +1,7 @@
 // One line: the region, the edge, and what goes on. Trouble shows only when it lasts.
 
 import { useEffect, useState } from "preact/hooks";
-import { account, online, state, tabs } from "../connection/session.ts";
+import { account, online, state, suspension, tabs } from "../connection/session.ts";
 import { signInExpired } from "../identity/account.ts";
 import { attempt } from "../model/notices.ts";
 import { waiting } from "../model/outbox.ts";
@@ -42,6 +42,7 @@ export function ConnectionLine() {
 
 function trouble(): string {
   const { phase, moving } = state.value;
+  if (suspension.value) return t.suspended(isolate(suspension.value));
   if (moving && phase !== "offline")
     return moving.region ? t.movingTo(isolate(moving.region)) : t.moving;
   return {

@@ -1,9 +1,11 @@
 // The keys that work everywhere, and the sheet that lists all keys.
 
+import { offers } from "../identity/config.ts";
 import * as inbox from "../model/inbox.ts";
 import { go, openId, paths } from "../route.ts";
 import { t } from "../text/language.ts";
 import { Dialog, modal, show } from "./controls/dialog.tsx";
+import { showSearch } from "./dialogs/lazy.tsx";
 import { NewConversation } from "./dialogs/new-conversation.tsx";
 import { Settings } from "./dialogs/settings.tsx";
 
@@ -23,7 +25,9 @@ const WITH_COMMAND: Record<string, () => void> = {
 export function onShortcut(event: KeyboardEvent): void {
   if (modal.value || event.defaultPrevented || event.isComposing) return;
   const { key, altKey, shiftKey } = event;
-  const command = (event.ctrlKey || event.metaKey) && !altKey && WITH_COMMAND[key];
+  // Without search, the key stays the browser's.
+  const bound = key === "f" && offers("search") ? showSearch : WITH_COMMAND[key];
+  const command = (event.ctrlKey || event.metaKey) && !altKey && bound;
   const id = openId();
   if (command) command();
   else if (altKey && (key === "ArrowDown" || key === "ArrowUp")) step(key === "ArrowUp", shiftKey);
@@ -56,6 +60,7 @@ export function Shortcuts() {
   const sections = {
     [t.keys.everywhere]: {
       [`${COMMAND} K`]: t.findConversation,
+      ...(offers("search") && { [`${COMMAND} F`]: t.searchMessages }),
       [`${COMMAND} J`]: t.newConversation,
       "Alt ↑ ↓": t.keys.next,
       "Alt Shift ↑ ↓": t.keys.nextUnread,
@@ -79,6 +84,7 @@ export function Shortcuts() {
       P: t.pin,
       C: t.copy,
       D: t.delete,
+      ...(offers("moderation") && { F: t.report }),
     },
   };
   return (

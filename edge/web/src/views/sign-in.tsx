@@ -1,11 +1,11 @@
 // The first view: the tenant's providers, and the dev login of a mesh on this machine.
 
-import { useEffect } from "preact/hooks";
+import { useEffect, useState } from "preact/hooks";
 import { type Account, devLogin } from "../identity/account.ts";
 import { config, type Issuer, refreshConfig } from "../identity/config.ts";
 import { route } from "../route.ts";
 import { isolate, t } from "../text/language.ts";
-import { Field, Form } from "./controls/form.tsx";
+import { Field, Form, Switch } from "./controls/form.tsx";
 import { LanguageSelect } from "./dialogs/settings.tsx";
 import { Fireplace } from "./fireplace.tsx";
 
@@ -44,6 +44,7 @@ export function SignIn({ error, onDone }: Props) {
 }
 
 function Methods({ onDone }: Props) {
+  const [admin, setAdmin] = useState(false);
   if (!config.value)
     return (
       <Form action={t.retry} onSubmit={refreshConfig}>
@@ -62,7 +63,10 @@ function Methods({ onDone }: Props) {
         />
       ))}
       {dev_login && (
-        <Form action={t.signIn} onSubmit={({ user = "" }) => devLogin(user.trim()).then(onDone)}>
+        <Form
+          action={t.signIn}
+          onSubmit={({ user = "" }) => devLogin(user.trim(), admin).then(onDone)}
+        >
           <Field
             label={t.yourName}
             name="user"
@@ -71,6 +75,7 @@ function Methods({ onDone }: Props) {
             required
           />
           <p class="hint">{t.devLoginHint}</p>
+          <Switch label={t.asAdmin} on={admin} onChange={setAdmin} />
         </Form>
       )}
       {!dev_login && issuers.length === 0 && <p>{t.noSignIn}</p>}

@@ -39,9 +39,10 @@ class Stage {
   }
 
   /** Signs the user in on a new device, at a conversation if one is given. */
-  async signIn(user: User, conversation?: string): Promise<Tab> {
+  async signIn(user: User, conversation?: string, { admin = false } = {}): Promise<Tab> {
     const tab = await this.device();
     await tab.page.goto(`${user.edge}/${conversation ? `#/c/${conversation}` : ""}`);
+    if (admin) await tab.toggle("As an administrator", true);
     await tab.page.getByLabel("Your name").fill(user.id);
     await tab.page.keyboard.press("Enter");
     await expect(tab.connection).toContainText("Connected");

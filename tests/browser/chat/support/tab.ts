@@ -83,6 +83,28 @@ export class Tab {
     await expect.poll(() => this.page.evaluate(cachedWindows)).toContain(text);
   }
 
+  /** As `inspect`, in a narrow window, where nothing may scroll sideways. */
+  async fits(view: string): Promise<void> {
+    // A phone has no pointer that rests on a message.
+    await this.page.mouse.move(0, 0);
+    await this.inspect(`narrow ${view}`);
+    const overflowing = await this.page
+      .locator("html, nav, main, dialog, .feed, .details")
+      .evaluateAll((all) =>
+        all
+          .filter((box) => box.scrollWidth > box.clientWidth)
+          .map((box) => `${box.tagName}.${box.className}`),
+      );
+    expect(overflowing, view).toEqual([]);
+  }
+
+  async inspectWideAndNarrow(view: string): Promise<void> {
+    await this.inspect(view);
+    await this.page.setViewportSize(NARROW);
+    await this.fits(view);
+    await this.page.setViewportSize(WIDE);
+  }
+
   /** Runs axe, dark and light. With HEARTH_SCREENSHOTS it also leaves pictures in that folder. */
   async inspect(view: string): Promise<void> {
     await expectAccessible(this.page, view);

@@ -13,12 +13,20 @@ export function hueOf(id: string) {
   return { "--hue": String(HUES[hash % HUES.length]) };
 }
 
-export function Avatar({ user, withPresence }: { user: string; withPresence?: boolean }) {
+export function Avatar({
+  user,
+  name,
+  withPresence,
+}: {
+  user: string;
+  name?: string;
+  withPresence?: boolean;
+}) {
   const state =
     withPresence && (user === me ? availability.value : presence.value.get(user)?.state);
   return (
     <span class="avatar" style={hueOf(user)}>
-      <Initial name={nameOf(user)} />
+      <Initial name={name ?? nameOf(user)} />
       {state && state !== "offline" && (
         <span class={`dot ${state}`} role="img" aria-label={t.presence[state]} />
       )}

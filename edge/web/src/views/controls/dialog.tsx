@@ -24,10 +24,11 @@ interface Props {
   title: string;
   /** Makes it a popup beside this element, without a heading. */
   anchor?: Element;
+  wide?: boolean;
   children: ComponentChildren;
 }
 
-export function Dialog({ title, anchor, children }: Props) {
+export function Dialog({ title, anchor, wide, children }: Props) {
   const ref = useRef<HTMLDialogElement>(null);
   useLayoutEffect(() => {
     const dialog = ref.current;
@@ -42,6 +43,7 @@ export function Dialog({ title, anchor, children }: Props) {
       ref={ref}
       class={anchor ? "popup" : "sheet"}
       aria-label={title}
+      data-wide={wide}
       onCancel={close}
       onPointerDown={({ target }) => target === ref.current && close()}
     >

@@ -3,6 +3,7 @@
 import type { ComponentChildren } from "preact";
 import { useId, useState } from "preact/hooks";
 import { explain } from "../../model/notices.ts";
+import { t } from "../../text/language.ts";
 
 interface FormProps {
   /** The text of the button. */
@@ -113,4 +114,20 @@ export function Switch({
       <span class="switch" />
     </button>
   );
+}
+
+export function Copyable({ label, text }: { label: string; text: string }) {
+  const [copied, setCopied] = useState(false);
+  return (
+    <Form
+      action={copied ? t.copied : t.copy}
+      onSubmit={() => navigator.clipboard.writeText(text).then(() => setCopied(true))}
+    >
+      <input ref={select} type="text" dir="ltr" aria-label={label} readOnly value={text} />
+    </Form>
+  );
+}
+
+function select(field: HTMLInputElement | null): void {
+  field?.select();
 }

@@ -5,6 +5,7 @@ import type { ComponentProps } from "preact";
 const RING = "M12 3a9 9 0 1 0 0 18 9 9 0 0 0 0-18";
 
 const PATHS = {
+  attach: "m20 11-8 8a5 5 0 0 1-7-7l8-8a3.5 3.5 0 0 1 5 5l-8 8a1.8 1.8 0 0 1-2.5-2.5L15 7",
   back: "m14 5-7 7 7 7",
   block: `${RING}M6 6l12 12`,
   channel: "M4 10v4h4l9 5V5l-9 5zM8 14v5M20.5 10v4",
@@ -14,8 +15,10 @@ const PATHS = {
   close: "M6 6l12 12M18 6 6 18",
   copy: "M9 9h11v11H9zM15 5V4H4v11h1",
   down: "M12 5v14m-6-6 6 6 6-6",
+  download: "M12 4v11m-5-5 5 5 5-5M5 20h14",
   edit: "m4 20 1-5L16 4l4 4L9 19zM13 7l4 4",
   external: "M7 17 17 7M9 7h8v8",
+  flag: "M5 21V4h14l-3 4.5 3 4.5H5",
   group: "M9 5a3 3 0 1 0 0 6 3 3 0 0 0 0-6M3 20c0-7 12-7 12 0M16 5a3 3 0 0 1 0 6M18 15c2 1 3 2 3 5",
   info: `${RING}M12 11v5M12 8v.01`,
   keyboard: "M3 6h18v12H3zM7 10h.01M12 10h.01M17 10h.01M8 14h8",
@@ -26,6 +29,8 @@ const PATHS = {
   pin: "M8 4h8M9 4v6l-3 5h12l-3-5V4M12 15v6",
   plus: "M12 5v14M5 12h14",
   reply: "m9 5-5 5 5 5M4 10h9c5 0 7 3 7 9",
+  retry: "M19 12a7 7 0 1 1-2-5l2 2m0-5v5h-5",
+  search: "M11 4a7 7 0 1 0 0 14 7 7 0 0 0 0-14M16 16l5 5",
   send: "M12 19V5m-6 6 6-6 6 6",
   settings:
     "M4 7h9m4 0h3M4 17h3m4 0h9M15 5a2 2 0 1 0 0 4 2 2 0 0 0 0-4M9 15a2 2 0 1 0 0 4 2 2 0 0 0 0-4",

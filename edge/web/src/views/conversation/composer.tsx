@@ -2,6 +2,7 @@
 
 import { useLayoutEffect, useRef, useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
 import { attempt } from "../../model/notices.ts";
 import { matches } from "../../model/people.ts";
 import { inBackground } from "../../model/schedule.ts";
@@ -12,6 +13,7 @@ import { useSuggestions } from "../controls/suggestions.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
 import { Quote } from "../message/quote.tsx";
 import type { Place } from "./pane.tsx";
+import { Attach, Uploads } from "./uploads.tsx";
 
 /** The protocol's limit. */
 const BODY_BYTES_MAX = 16_384;
@@ -71,6 +73,7 @@ export function Composer({ place }: { place: Place }) {
     <div class="composer">
       {suggestions.list}
       <Subject place={place} />
+      {!editing && <Uploads draft={draft} uploads={draft.uploads.value} />}
       {tooLong && (
         <p class="error" role="alert">
           {t.errors.too_large}
@@ -90,6 +93,7 @@ export function Composer({ place }: { place: Place }) {
           onBlur={endMention}
           {...suggestions.aria}
         />
+        {offers("media") && !editing && <Attach draft={draft} />}
         <IconButton
           icon="smile"
           label={t.emoji}
@@ -99,7 +103,7 @@ export function Composer({ place }: { place: Place }) {
           icon={editing ? "check" : "send"}
           class="primary"
           label={editing ? t.save : t.send}
-          disabled={tooLong || !text.trim()}
+          disabled={tooLong || draft.isEmpty}
           onClick={send}
         />
       </div>
@@ -141,9 +145,10 @@ function useField(text: string, subject?: number) {
 
 function submit(place: Place): void {
   const { conversation, timeline, draft } = place;
-  const { text, editing } = draft.content.value;
+  if (draft.isEmpty) return;
+  const { editing } = draft.content.value;
   attempt(draft.submit(mentionable(place)));
-  if (editing || !text.trim()) return;
+  if (editing) return;
   conversation.firstUnread.value = undefined;
   if (timeline.position) inBackground(timeline.jump());
 }

@@ -2,23 +2,26 @@
 
 import type { OutboxEntry } from "@hearth/client";
 import { useLayoutEffect, useMemo } from "preact/hooks";
-import { me, state, tabs } from "../../connection/session.ts";
+import { me, state, suspension, tabs } from "../../connection/session.ts";
 import type { Conversation } from "../../model/conversation.ts";
-import { Draft } from "../../model/draft.ts";
+import { type Draft, draftOf } from "../../model/draft.ts";
 import * as inbox from "../../model/inbox.ts";
 import { attempt, explain } from "../../model/notices.ts";
 import { entries, failures } from "../../model/outbox.ts";
 import { blocked, nameOf, presence, setBlocked } from "../../model/people.ts";
+import { allowNotifications, shouldOffer } from "../../model/push.ts";
 import { rowsOf } from "../../model/rows.ts";
 import type { Timeline } from "../../model/timeline.ts";
 import { typists } from "../../model/typing.ts";
 import { route } from "../../route.ts";
+import { wordsOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt } from "../../text/markdown.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { OtherRegions } from "../welcome.tsx";
 import { Composer } from "./composer.tsx";
 import { Feed } from "./feed.tsx";
+import { HeldMessages } from "./uploads.tsx";
 
 /** What all parts of one pane work on. */
 export interface Place {
@@ -29,7 +32,7 @@ export interface Place {
 
 export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
   const place = useMemo(
-    () => ({ conversation, timeline, draft: new Draft(conversation.id, timeline.thread) }),
+    () => ({ conversation, timeline, draft: draftOf(conversation.id, timeline.thread) }),
     [conversation, timeline],
   );
   useLayoutEffect(() => {
@@ -86,14 +89,19 @@ function Footer({ place }: { place: Place }) {
   } = place;
   const other = inbox.row(id)?.counterpart;
   const failed = failures(id).filter((entry) => !thread || threadOf(entry) === thread);
-  const composer = mayPost.value ? <Composer place={place} /> : <p class="note">{t.adminsOnly}</p>;
+  const barred = suspension.value
+    ? t.suspended(isolate(suspension.value))
+    : !mayPost.value && t.adminsOnly;
+  const composer = barred ? <p class="note">{barred}</p> : <Composer place={place} />;
   return (
     <footer>
       <div class="failures">
         {failed.map((entry) => (
           <Failure key={entry.id} place={place} entry={entry} />
         ))}
+        <HeldMessages draft={place.draft} />
       </div>
+      {!thread && shouldOffer.value && <NotificationOffer />}
       <p class="typing hint clip">{!thread && typingLine(id)}</p>
       {other && blocked.value.includes(other) ? (
         <p class="note">
@@ -109,6 +117,25 @@ function Footer({ place }: { place: Place }) {
   );
 }
 
+/** The browser's own prompt comes only after a yes here: a refusal there is for good. */
+function NotificationOffer() {
+  const answer = (on: boolean) => {
+    attempt(allowNotifications(on));
+    document.querySelector("textarea")?.focus();
+  };
+  return (
+    <p class="note offer">
+      {t.notifyOffer}
+      <button type="button" class="chip accent" onClick={() => answer(true)}>
+        {t.notifyMe}
+      </button>
+      <button type="button" class="chip" onClick={() => answer(false)}>
+        {t.noThanks}
+      </button>
+    </p>
+  );
+}
+
 /** A refused operation stays above the composer, where it cannot scroll out of sight. */
 function Failure({
   place: { draft, timeline, conversation },
@@ -117,8 +144,12 @@ function Failure({
   place: Place;
   entry: OutboxEntry;
 }) {
-  const body = "body" in entry.payload ? entry.payload.body : "";
-  const editable = body && conversation.mayPost.value && threadOf(entry) === timeline.thread;
+  const body = "body" in entry.payload ? wordsOf(entry.payload) : "";
+  const editable =
+    body &&
+    !("attachments" in entry.payload) &&
+    conversation.mayPost.value &&
+    threadOf(entry) === timeline.thread;
   const discard = () => tabs.call("discard", entry.id);
   const edit = () => {
     if (entry.type === "message.edit") draft.edit(entry.payload);

@@ -2,6 +2,7 @@
 
 import type { ComponentChildren } from "preact";
 import { useEffect, useLayoutEffect, useMemo, useRef } from "preact/hooks";
+import { offers } from "../../identity/config.ts";
 import { type Conversation, open } from "../../model/conversation.ts";
 import * as inbox from "../../model/inbox.ts";
 import { attempt } from "../../model/notices.ts";
@@ -14,6 +15,7 @@ import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, Dialog, show } from "../controls/dialog.tsx";
 import { Icon, IconButton } from "../controls/icon.tsx";
 import { Details } from "../details/details.tsx";
+import { showSearch } from "../dialogs/lazy.tsx";
 import { Fireplace } from "../fireplace.tsx";
 import { Quote } from "../message/quote.tsx";
 import { Pane } from "./pane.tsx";
@@ -91,6 +93,14 @@ function Header({ conversation, details }: { conversation: Conversation; details
           <Icon name="pin" label={t.pinnedMessages} />
           {group.pins.length}
         </button>
+      )}
+      {offers("search") && (
+        <IconButton
+          icon="search"
+          class="narrow-only"
+          label={t.searchMessages}
+          onClick={showSearch}
+        />
       )}
       <IconButton
         icon="info"

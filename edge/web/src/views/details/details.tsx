@@ -14,6 +14,7 @@ import { ConversationAvatar } from "../controls/avatar.tsx";
 import { close, confirm, Dialog, show } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
 import { Icon } from "../controls/icon.tsx";
+import { showHooks } from "../dialogs/lazy.tsx";
 import { Members } from "./members.tsx";
 
 const HOUR_MS = 3_600_000;
@@ -102,6 +103,12 @@ function Rules({ group }: { group: GroupPayload }) {
         {t.nameAndTopic}
         <Icon name="edit" />
       </button>
+      {offers("hooks") && (
+        <button type="button" class="setting" onClick={() => showHooks(group.conversation_id)}>
+          {t.hooks}
+          <Icon name="link" />
+        </button>
+      )}
     </section>
   );
 }

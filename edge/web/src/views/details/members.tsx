@@ -6,7 +6,7 @@ import { http, me } from "../../connection/session.ts";
 import { offers } from "../../identity/config.ts";
 import type { Conversation } from "../../model/conversation.ts";
 import { attempt } from "../../model/notices.ts";
-import { matches, nameOf, watch } from "../../model/people.ts";
+import { matches, nameOf, profile, watch } from "../../model/people.ts";
 import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { type Action, close, Dialog, show, showMenu } from "../controls/dialog.tsx";
@@ -87,6 +87,7 @@ function List({ conversation, group }: Props) {
             >
               <Avatar user={member.user_id} withPresence />
               <bdi class="clip">{nameOf(member.user_id)}</bdi>
+              {profile(member.user_id)?.bot && <span class="tag">{t.bot}</span>}
               <span class="hint">{t.roles[member.role]}</span>
             </button>
           </li>

@@ -7,7 +7,7 @@ import { attempt } from "../../model/notices.ts";
 import { paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
-import { Form, Select } from "../controls/form.tsx";
+import { Copyable, Form, Select } from "../controls/form.tsx";
 
 export function InviteLink({ conversation: { id, moderates } }: { conversation: Conversation }) {
   const [code, setCode] = useState<string>();
@@ -45,25 +45,15 @@ export function InviteLink({ conversation: { id, moderates } }: { conversation: 
 }
 
 function Link({ code }: { code: string }) {
-  const [copied, setCopied] = useState(false);
   // The page's own edge may be dead.
   const url = `${state.value.edge ?? location.origin}/${paths.invite(code)}`;
   const revoke = () => attempt(http.delete("/v1/invites/{code}", { path: { code } }).then(close));
   return (
     <>
-      <Form
-        action={copied ? t.copied : t.copy}
-        onSubmit={() => navigator.clipboard.writeText(url).then(() => setCopied(true))}
-      >
-        <input ref={select} type="text" dir="ltr" aria-label={t.inviteLink} readOnly value={url} />
-      </Form>
+      <Copyable label={t.inviteLink} text={url} />
       <button type="button" class="button error" onClick={revoke}>
         {t.revoke}
       </button>
     </>
   );
-}
-
-function select(field: HTMLInputElement | null): void {
-  field?.select();
 }

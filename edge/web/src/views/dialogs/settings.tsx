@@ -5,14 +5,24 @@ import type { Signal } from "@preact/signals";
 import { useEffect, useState } from "preact/hooks";
 import { deviceId } from "../../connection/leader.ts";
 import { http, signOut } from "../../connection/session.ts";
-import { attempt, systemNotifications } from "../../model/notices.ts";
+import { offers } from "../../identity/config.ts";
+import { attempt } from "../../model/notices.ts";
 import { availability, blocked, nameOf, own, setBlocked, update } from "../../model/people.ts";
+import {
+  allowNotifications,
+  canNotify,
+  forgetDevice,
+  systemNotifications,
+} from "../../model/push.ts";
 import { inBackground } from "../../model/schedule.ts";
 import { stored } from "../../storage/local.ts";
 import { LANGUAGES, language, t } from "../../text/language.ts";
 import { brief } from "../../text/time.ts";
+import { useAnswer } from "../controls/answer.tsx";
 import { close, confirm, Dialog } from "../controls/dialog.tsx";
 import { Field, Form, Select, Switch } from "../controls/form.tsx";
+import { Icon } from "../controls/icon.tsx";
+import { showHooks, showReports } from "./lazy.tsx";
 
 const theme = stored<keyof typeof t.themes>("theme", "system");
 theme.subscribe((name) => document.documentElement.setAttribute("data-theme", name));
@@ -33,20 +43,21 @@ export function Settings() {
         <Select label={t.showMeAs} options={choices} {...bound(availability)} />
         <Select label={t.theme} options={t.themes} {...bound(theme)} />
         <LanguageSelect />
-        {"Notification" in window && (
+        {canNotify && (
           <Switch
             label={t.systemNotifications}
-            on={systemNotifications.value}
+            on={systemNotifications.value ?? false}
             onChange={(on) => attempt(allowNotifications(on))}
           />
         )}
       </section>
       {profile && <Privacy profile={profile} />}
       <Devices />
+      <Administration />
       <button
         type="button"
         class="button error"
-        onClick={() => confirm(t.signOut, t.signOutWarning, signOut)}
+        onClick={() => confirm(t.signOut, t.signOutWarning, () => forgetDevice().then(signOut))}
       >
         {t.signOut}
       </button>
@@ -73,6 +84,14 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
         on={settings.show_last_seen}
         onChange={(show_last_seen) => set({ show_last_seen })}
       />
+      {offers("push") && (
+        <Select
+          label={t.pushPreview}
+          options={t.pushPreviews}
+          value={settings.push_preview}
+          onChange={(push_preview) => set({ push_preview })}
+        />
+      )}
       {blocked.value.map((user) => (
         <div key={user} class="setting">
           <bdi class="clip">{nameOf(user)}</bdi>
@@ -81,6 +100,32 @@ function Privacy({ profile: { settings } }: { profile: MePayload }) {
           </button>
         </div>
       ))}
+    </section>
+  );
+}
+
+/** Only the edge knows the roles: it maps them from the provider's claims. So the page just asks. */
+function Administration() {
+  const reports = useAnswer(
+    async () => offers("moderation") && http.get("/v1/moderation/reports", { query: { limit: 1 } }),
+  );
+  const bots = useAnswer(async () => offers("hooks") && http.get("/v1/bots"));
+  if (!reports.answer && !bots.answer) return null;
+  return (
+    <section>
+      <h3>{t.forEveryone}</h3>
+      {reports.answer && (
+        <button type="button" class="setting" onClick={showReports}>
+          {t.reports}
+          <Icon name="flag" />
+        </button>
+      )}
+      {bots.answer && (
+        <button type="button" class="setting" onClick={() => showHooks()}>
+          {t.botsAndHooks}
+          <Icon name="link" />
+        </button>
+      )}
     </section>
   );
 }
@@ -113,12 +158,6 @@ function Devices() {
       ))}
     </section>
   );
-}
-
-async function allowNotifications(on: boolean): Promise<void> {
-  if (on && (await Notification.requestPermission()) !== "granted")
-    throw new Error(t.notificationsDenied);
-  systemNotifications.value = on;
 }
 
 function bound<T>(setting: Signal<T>) {

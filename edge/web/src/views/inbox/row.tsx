@@ -73,7 +73,8 @@ function Preview({ row: { conversation_id: id, last, kind } }: { row: Row }) {
   return (
     <>
       {sender && `${isolate(sender)}: `}
-      <bdi class="clip">{excerpt(last.preview) || t.deleted}</bdi>
+      {/* The edge's preview is empty for a deleted message and for files alone. */}
+      <bdi class="clip">{excerpt(last.preview) || t.noText}</bdi>
     </>
   );
 }

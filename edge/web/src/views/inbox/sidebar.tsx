@@ -2,6 +2,7 @@
 
 import { useState } from "preact/hooks";
 import { me } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
 import * as inbox from "../../model/inbox.ts";
 import { availability, matches, nameOf, own } from "../../model/people.ts";
 import { go, paths } from "../../route.ts";
@@ -9,6 +10,7 @@ import { t } from "../../text/language.ts";
 import { Avatar } from "../controls/avatar.tsx";
 import { show } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
+import { showSearch } from "../dialogs/lazy.tsx";
 import { NewConversation } from "../dialogs/new-conversation.tsx";
 import { Settings } from "../dialogs/settings.tsx";
 import { Shortcuts } from "../shortcuts.tsx";
@@ -32,6 +34,9 @@ export function Sidebar() {
         <h1>
           <a href={paths.home}>Hearth</a>
         </h1>
+        {offers("search") && (
+          <IconButton icon="search" label={t.searchMessages} onClick={showSearch} />
+        )}
         <IconButton
           icon="plus"
           class="primary"

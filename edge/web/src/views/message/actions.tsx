@@ -8,10 +8,11 @@ import { attempt } from "../../model/notices.ts";
 import { enqueue } from "../../model/outbox.ts";
 import { go, paths } from "../../route.ts";
 import { t } from "../../text/language.ts";
-import { type Action, confirm, showMenu } from "../controls/dialog.tsx";
+import { type Action, confirm, show, showMenu } from "../controls/dialog.tsx";
 import { IconButton } from "../controls/icon.tsx";
 import type { Place } from "../conversation/pane.tsx";
 import { pickEmoji } from "../dialogs/emoji.tsx";
+import { Report } from "../dialogs/report.tsx";
 
 const IN_TOOLBAR = 3;
 
@@ -31,6 +32,7 @@ export function actionsOf({ conversation, timeline, draft }: Place, message: Mes
     confirm(t.delete, t.deleteWarning, () =>
       enqueue({ conversation: id, type: "message.delete", payload: { seq } }),
     );
+  const report = () => show(<Report id={id} message={message} />);
   const mayThread = offers("threads") && posts && !timeline.thread;
   const mayEdit = offers("edits") && posts && own;
   const mayDelete = offers("edits") && (own || conversation.moderates.value);
@@ -41,6 +43,7 @@ export function actionsOf({ conversation, timeline, draft }: Place, message: Mes
     mayEdit && { key: "E", icon: "edit", label: t.edit, run: () => draft.edit(message) },
     offers("pins") && posts && { key: "P", icon: "pin", label: pinned ? t.unpin : t.pin, run: pin },
     { key: "C", icon: "copy", label: t.copy, run: copy },
+    offers("moderation") && !own && { key: "F", icon: "flag", label: t.report, run: report },
     mayDelete && { key: "D", icon: "trash", label: t.delete, run: remove },
   ];
   return all.filter((action) => action !== false);

@@ -7,6 +7,7 @@ import { attempt } from "../../model/notices.ts";
 import { nameOf } from "../../model/people.ts";
 import type { Row } from "../../model/rows.ts";
 import { paths } from "../../route.ts";
+import { wordsOf } from "../../text/files.ts";
 import { isolate, t } from "../../text/language.ts";
 import { excerpt, markdown } from "../../text/markdown.tsx";
 import { splitMentions } from "../../text/mentions.ts";
@@ -15,6 +16,7 @@ import { Avatar, hueOf } from "../controls/avatar.tsx";
 import { Icon } from "../controls/icon.tsx";
 import type { Place } from "../conversation/pane.tsx";
 import { actionsOf, runByKey, Toolbar, toggleReaction } from "./actions.tsx";
+import { Attachments } from "./attachments.tsx";
 import { DeliveryLine, DeliveryMark } from "./delivery.tsx";
 import { Quote } from "./quote.tsx";
 
@@ -42,6 +44,7 @@ export const MessageRow = memo((props: Props) => {
     for (const control of ref.current?.querySelectorAll<HTMLElement>("a, button") ?? [])
       control.tabIndex = focused ? 0 : -1;
   });
+  const { found, seq } = place.timeline.target.value;
   const inThread = Boolean(place.timeline.thread);
   const newDay = !previous || daysBetween(previous.ts_ms, message.ts_ms) !== 0;
   const unread = !inThread && place.conversation.firstUnread.value === message.seq;
@@ -52,6 +55,7 @@ export const MessageRow = memo((props: Props) => {
     !heading &&
     previous?.sender === message.sender &&
     previous.thread === message.thread &&
+    previous.username === message.username &&
     message.ts_ms - previous.ts_ms < RUN_MS;
   return (
     <article
@@ -60,6 +64,7 @@ export const MessageRow = memo((props: Props) => {
       aria-labelledby={id}
       aria-posinset={(!inThread && message.seq) || undefined}
       aria-setsize={-1}
+      data-found={found && seq === message.seq}
       onFocusIn={() => {
         setFocused(true);
         props.onFocus(props.rowKey);
@@ -92,15 +97,16 @@ function Message(props: Props & { id: string; continues: boolean; active: boolea
   const named = !own && !continues;
   return (
     <div class="message" data-own={own} data-continues={continues}>
-      {named && <Avatar user={sender} />}
+      {named && <Avatar user={sender} name={message.username} />}
       <div class="said">
         <div id={props.id}>
           <p
-            class={named ? "sender clip" : "visually-hidden"}
+            class={named ? "sender byline" : "visually-hidden"}
             style={hueOf(sender)}
             title={`@${sender}`}
           >
-            <bdi>{nameOf(sender)}</bdi>
+            <bdi class="clip">{message.username ?? nameOf(sender)}</bdi>
+            {message.bot && <span class="tag">{t.bot}</span>}
           </p>
           <Bubble {...props} />
         </div>
@@ -126,6 +132,7 @@ function Bubble({ place: { conversation, timeline }, message, entry }: Props) {
           onClick={() => attempt(timeline.jump({ seq: reply_to, focus: true }))}
         />
       )}
+      {message.attachments && <Attachments files={message.attachments} />}
       <div class="body" data-large={ONLY_EMOJI.test(body)}>
         {absent ? <em class="hint">{absent}</em> : <Text body={body} mentions={mentions} />}
       </div>
@@ -192,7 +199,7 @@ function ThreadReply({ id, place, message }: Props & { id: string }) {
     <a id={id} class="thread-reply" href={paths.thread(place.conversation.id, message.thread ?? 0)}>
       <Icon name="thread" />
       <span class="clip">{t.inThread(isolate(nameOf(message.sender)))}</span>
-      <bdi class="clip">{excerpt(message.body) || t.deleted}</bdi>
+      <bdi class="clip">{excerpt(wordsOf(message)) || t.deleted}</bdi>
     </a>
   );
 }

@@ -1,0 +1,40 @@
+// Attachments, read through an edge. The page's CSP names no bucket, and admits images as blobs.
+
+import { HearthError } from "@hearth/client";
+import { http } from "../connection/session.ts";
+
+const THUMBNAILS_MAX = 128;
+
+/** A row that scrolls back in finds its picture here. */
+const thumbnails = new Map<string, Blob>();
+
+export function readMedia(id: string, signal?: AbortSignal) {
+  return http.get("/v1/media/{id}", { path: { id }, query: { proxy: true }, signal });
+}
+
+export async function readThumbnail(id: string, signal: AbortSignal): Promise<Blob> {
+  const blob = thumbnails.get(id) ?? (await readImage(id, signal, "thumbnail_url"));
+  thumbnails.set(id, blob);
+  for (const old of [...thumbnails.keys()].slice(0, -THUMBNAILS_MAX)) thumbnails.delete(old);
+  return blob;
+}
+
+export async function readImage(
+  id: string,
+  signal: AbortSignal,
+  size: "url" | "thumbnail_url" = "url",
+): Promise<Blob> {
+  const media = await readMedia(id, signal);
+  const url = media[size] ?? media.url;
+  // Nothing stays on the disk after a sign-out.
+  const response = url ? await fetch(url, { signal, cache: "no-store" }) : undefined;
+  if (!response?.ok) throw new HearthError({ code: "not_found", message: "the file is gone" });
+  return response.blob();
+}
+
+/** A signed URL lasts minutes, so it is asked for only now. */
+export async function download(id: string): Promise<void> {
+  const { url: href, name } = await readMedia(id);
+  // Another edge's answer must never replace the page.
+  Object.assign(document.createElement("a"), { href, download: name, target: "_blank" }).click();
+}

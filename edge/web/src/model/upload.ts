@@ -1,0 +1,42 @@
+// One file that the user attaches. It starts to upload at once, while they still write.
+
+import { type AttachmentPayload, FileUpload } from "@hearth/client";
+import { signal } from "@preact/signals";
+import { http } from "../connection/session.ts";
+
+export class Upload {
+  readonly sentBytes = signal(0);
+  readonly error = signal<unknown>(undefined);
+  /** Set once the mesh has accepted the file. */
+  readonly attachment = signal<AttachmentPayload | undefined>(undefined);
+  private readonly transfer: FileUpload;
+  private readonly stop = new AbortController();
+
+  constructor(
+    readonly file: File,
+    private readonly onReady: () => void,
+  ) {
+    this.transfer = new FileUpload(http, file, { proxy: true });
+    void this.run();
+  }
+
+  async run(): Promise<void> {
+    this.error.value = undefined;
+    const onProgress = (bytes: number) => {
+      this.sentBytes.value = bytes;
+    };
+    try {
+      const media = await this.transfer.run({ onProgress, signal: this.stop.signal });
+      // The mesh reads only the id. The rest shows the message while it is in the outbox.
+      const { media_id, name, content_type, bytes, width, height } = media;
+      this.attachment.value = { media_id, name, content_type, bytes, width, height };
+      this.onReady();
+    } catch (error) {
+      this.error.value = error;
+    }
+  }
+
+  cancel(): void {
+    this.stop.abort();
+  }
+}

@@ -1,0 +1,25 @@
+import { useEffect, useState } from "preact/hooks";
+import { explain } from "../../model/notices.ts";
+import { t } from "../../text/language.ts";
+
+/** Reads when the view opens. `status` stands in for an answer that is late or has failed. */
+export function useAnswer<T>(read: () => Promise<T>) {
+  const [{ answer, error }, setState] = useState<{ answer?: T; error?: string }>({});
+  const reload = () =>
+    read().then(
+      (answer) => setState({ answer }),
+      (error) => setState({ error: explain(error) }),
+    );
+  useEffect(() => void reload(), []);
+  const status = error ? (
+    <p class="setting error" role="alert">
+      {error}
+      <button type="button" class="chip" onClick={reload}>
+        {t.retry}
+      </button>
+    </p>
+  ) : (
+    !answer && <p class="hint">{t.loading}</p>
+  );
+  return { answer, status, reload };
+}

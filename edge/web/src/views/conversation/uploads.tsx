@@ -1,0 +1,124 @@
+// Files on their way: the button, drop and paste that bring them, and their progress.
+
+import { useEffect, useLayoutEffect, useRef, useState } from "preact/hooks";
+import type { Draft } from "../../model/draft.ts";
+import { attempt, explain } from "../../model/notices.ts";
+import type { Upload } from "../../model/upload.ts";
+import { fileSize } from "../../text/files.ts";
+import { t } from "../../text/language.ts";
+import { excerpt } from "../../text/markdown.tsx";
+import { Icon, IconButton } from "../controls/icon.tsx";
+
+/** Never SVG: opened from its blob URL, it would be a document of this origin. */
+const PREVIEWED = /^image\/(png|jpeg|gif|webp|avif)$/;
+
+/** The button. While it shows, the whole pane takes dropped and pasted files. */
+export function Attach({ draft }: { draft: Draft }) {
+  const input = useRef<HTMLInputElement>(null);
+  const [dragging, setDragging] = useState(false);
+  const pane = () => input.current?.closest<HTMLElement>(".pane");
+  const attach = (files?: FileList | null) => {
+    attempt(draft.attach([...(files ?? [])]));
+    pane()?.querySelector("textarea")?.focus();
+  };
+  const onDrag = (event: DragEvent) => {
+    if (!event.dataTransfer?.types.includes("Files")) return;
+    event.preventDefault();
+    setDragging(
+      event.type === "dragover" || Boolean(pane()?.contains(event.relatedTarget as Node)),
+    );
+    if (event.type === "drop") attach(event.dataTransfer.files);
+  };
+  const onPaste = (event: ClipboardEvent) => {
+    const data = event.clipboardData;
+    // An office program adds a picture of the copied text.
+    if (!data?.files.length || (data.getData("text/html") && data.getData("text/plain"))) return;
+    event.preventDefault();
+    attach(data.files);
+  };
+  useLayoutEffect(() => {
+    const stop = new AbortController();
+    for (const type of ["dragover", "dragleave", "drop"] as const)
+      pane()?.addEventListener(type, onDrag, { signal: stop.signal });
+    pane()?.addEventListener("paste", onPaste, { signal: stop.signal });
+    return () => stop.abort();
+  }, [draft]);
+  return (
+    <>
+      <IconButton icon="attach" label={t.attach} onClick={() => input.current?.click()} />
+      <input
+        ref={input}
+        type="file"
+        multiple
+        hidden
+        onChange={({ currentTarget }) => {
+          attach(currentTarget.files);
+          currentTarget.value = "";
+        }}
+      />
+      {dragging && <p class="drop">{t.dropHere}</p>}
+    </>
+  );
+}
+
+export function HeldMessages({ draft }: { draft: Draft }) {
+  return draft.held.value.map((held) => (
+    <div key={held} class="held">
+      <p class="hint clip">
+        {t.sendsAfterUpload} <bdi>{excerpt(held.payload.body)}</bdi>
+      </p>
+      <Uploads draft={draft} uploads={held.uploads} />
+    </div>
+  ));
+}
+
+export function Uploads({ draft, uploads }: { draft: Draft; uploads: Upload[] }) {
+  if (uploads.length === 0) return null;
+  return (
+    <ul class="uploads">
+      {uploads.map((upload) => (
+        <Item key={upload} upload={upload} onRemove={() => draft.detach(upload)} />
+      ))}
+    </ul>
+  );
+}
+
+function Item({ upload, onRemove }: { upload: Upload; onRemove(): void }) {
+  const { file } = upload;
+  const [preview, setPreview] = useState<string>();
+  useEffect(() => {
+    if (!PREVIEWED.test(file.type)) return;
+    const url = URL.createObjectURL(file);
+    setPreview(url);
+    return () => URL.revokeObjectURL(url);
+  }, [file]);
+  return (
+    <li class="file">
+      {preview ? (
+        <img src={preview} alt="" onError={() => setPreview(undefined)} />
+      ) : (
+        <Icon name="attach" />
+      )}
+      <span class="lines">
+        <bdi class="clip">{file.name}</bdi>
+        <Progress upload={upload} />
+      </span>
+      {Boolean(upload.error.value) && (
+        <IconButton icon="retry" label={`${t.retry}: ${file.name}`} onClick={() => upload.run()} />
+      )}
+      <IconButton icon="close" label={`${t.remove}: ${file.name}`} onClick={onRemove} />
+    </li>
+  );
+}
+
+function Progress({ upload: { file, error, attachment, sentBytes } }: { upload: Upload }) {
+  if (error.value)
+    return (
+      <span class="hint error" role="alert">
+        {explain(error.value, t.uploadErrors)}
+      </span>
+    );
+  if (attachment.value) return <span class="hint">{fileSize(file.size)}</span>;
+  if (sentBytes.value >= file.size) return <span class="hint">{t.checking}</span>;
+  return <progress aria-label={file.name} max={file.size} value={sentBytes.value} />;
+}

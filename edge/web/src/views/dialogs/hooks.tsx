@@ -1,0 +1,196 @@
+// Programs that speak and listen: a conversation's webhooks, or the tenant's bots and webhooks.
+
+import type { Subscription, WebhookEvent } from "@hearth/client";
+import type { ComponentChildren } from "preact";
+import { useState } from "preact/hooks";
+import { http } from "../../connection/session.ts";
+import { attempt } from "../../model/notices.ts";
+import { t } from "../../text/language.ts";
+import { useAnswer } from "../controls/answer.tsx";
+import { Dialog } from "../controls/dialog.tsx";
+import { Copyable, Field, Form, Select } from "../controls/form.tsx";
+
+const ALL_EVENTS: WebhookEvent[] = [
+  "message.new",
+  "message.edited",
+  "message.deleted",
+  "reaction",
+  "conversation.updated",
+];
+
+interface Item {
+  id: string;
+  name: string;
+  detail: ComponentChildren;
+  remove(): Promise<unknown>;
+}
+
+export function Hooks({ id }: { id?: string }) {
+  const [outgoing, setOutgoing] = useState(false);
+  const incoming = id ? <Incoming id={id} /> : <Bots />;
+  return (
+    <Dialog title={id ? t.hooks : t.botsAndHooks}>
+      <div class="segments">
+        <button type="button" aria-pressed={!outgoing} onClick={() => setOutgoing(false)}>
+          {id ? t.incoming : t.bots}
+        </button>
+        <button type="button" aria-pressed={outgoing} onClick={() => setOutgoing(true)}>
+          {t.outgoing}
+        </button>
+      </div>
+      {outgoing ? <Outgoing conversation_id={id ?? null} /> : incoming}
+    </Dialog>
+  );
+}
+
+function Incoming({ id }: { id: string }) {
+  const route = "/v1/conversations/{id}/hooks";
+  const list = async () =>
+    (await http.get(route, { path: { id } })).hooks.map(({ hook_id, name, created_by }) => ({
+      id: hook_id,
+      name: name ?? hook_id,
+      detail: <bdi>@{created_by}</bdi>,
+      remove: () => http.delete(`${route}/{hook_id}`, { path: { id, hook_id } }),
+    }));
+  return (
+    <Credentials
+      hint={t.incomingHint}
+      label={t.address}
+      list={list}
+      create={async (body) => (await http.post(route, { path: { id }, body })).url}
+    >
+      <Field label={t.name} name="name" required />
+    </Credentials>
+  );
+}
+
+function Bots() {
+  const list = async () =>
+    (await http.get("/v1/bots")).bots.map(({ user_id: user, name }) => ({
+      id: user,
+      name: name ?? user,
+      detail: <bdi>{user}</bdi>,
+      remove: () => http.delete("/v1/bots/{user}", { path: { user } }),
+    }));
+  return (
+    <Credentials
+      hint={t.botsHint}
+      label={t.token}
+      list={list}
+      create={async (body) => (await http.post("/v1/bots", { body })).token}
+    >
+      <Field label={t.name} name="name" required />
+    </Credentials>
+  );
+}
+
+function Outgoing({ conversation_id }: { conversation_id: string | null }) {
+  const route = "/v1/subscriptions";
+  const list = async () =>
+    (await http.get(route)).subscriptions
+      .filter((it) => !conversation_id || it.conversation_id === conversation_id)
+      .map((it) => ({
+        id: it.subscription_id,
+        name: it.url,
+        detail: <Health {...it} />,
+        remove: () => http.delete(`${route}/{id}`, { path: { id: it.subscription_id } }),
+      }));
+  const create = async ({ url = "", scope }: Record<string, string>) => {
+    const events = scope === "all" ? ALL_EVENTS : ALL_EVENTS.slice(0, 1);
+    return (await http.post(route, { body: { url, events, conversation_id } })).secret;
+  };
+  return (
+    <Credentials
+      hint={conversation_id ? t.outgoingHint : t.outgoingHintAll}
+      label={t.signingSecret}
+      list={list}
+      create={create}
+    >
+      <Field label={t.address} name="url" autocapitalize="none" required />
+      <Select label={t.send} name="scope" options={t.hookEvents} />
+    </Credentials>
+  );
+}
+
+function Health({ subscription_id: id, state }: Subscription) {
+  const [outcome, setOutcome] = useState(state === "active" ? "" : t.off);
+  const test = async () => {
+    setOutcome("");
+    const { delivered, status, error } = await http.post("/v1/subscriptions/{id}/test", {
+      path: { id },
+    });
+    setOutcome(`${delivered ? t.delivered : t.notSent} (${status ?? error})`);
+  };
+  return (
+    <>
+      <button type="button" class="chip" onClick={() => attempt(test())}>
+        {t.test}
+      </button>{" "}
+      <span aria-live="polite">{outcome}</span>
+    </>
+  );
+}
+
+interface Props {
+  hint: string;
+  /** Of the secret. */
+  label: string;
+  list(): Promise<Item[]>;
+  /** Gives the secret, which the mesh shows only once. */
+  create(values: Record<string, string>): Promise<string | undefined>;
+  children: ComponentChildren;
+}
+
+function Credentials({ hint, label, list, create, children }: Props) {
+  const { answer, status, reload } = useAnswer(list);
+  const [secret, setSecret] = useState<string>();
+  return (
+    <>
+      <p class="hint">{hint}</p>
+      {status}
+      {answer?.map((item) => (
+        <Entry key={item.id} {...item} remove={() => item.remove().then(reload)} />
+      ))}
+      {secret ? (
+        <>
+          <p>
+            <strong>{label}.</strong> {t.shownOnce}
+          </p>
+          <Copyable label={label} text={secret} />
+          <button type="button" class="button" onClick={() => setSecret(undefined)}>
+            {t.done}
+          </button>
+        </>
+      ) : (
+        answer && (
+          <Form
+            action={t.create}
+            onSubmit={(values) => create(values).then(setSecret).then(reload)}
+          >
+            {children}
+          </Form>
+        )
+      )}
+    </>
+  );
+}
+
+function Entry({ name, detail, remove }: Item) {
+  const [asked, setAsked] = useState(false);
+  return (
+    <div class="entry">
+      <strong dir="auto">{name}</strong>
+      <div class="setting">
+        <span class="hint">{detail}</span>
+        <button
+          type="button"
+          class={asked ? "chip primary" : "chip"}
+          onClick={() => (asked ? attempt(remove()) : setAsked(true))}
+          onBlur={() => setAsked(false)}
+        >
+          {asked ? t.confirm : t.delete}
+        </button>
+      </div>
+    </div>
+  );
+}

@@ -1,0 +1,186 @@
+// The moderators' lists: reports with their evidence, and suspended users.
+
+import type { MessageCopy, ReportView, ResolveReport } from "@hearth/client";
+import { useRef, useState } from "preact/hooks";
+import { http } from "../../connection/session.ts";
+import { attempt } from "../../model/notices.ts";
+import { nameOf } from "../../model/people.ts";
+import { isolate, t } from "../../text/language.ts";
+import { brief } from "../../text/time.ts";
+import { useAnswer } from "../controls/answer.tsx";
+import { Dialog } from "../controls/dialog.tsx";
+import { Field, Form, Select } from "../controls/form.tsx";
+
+const LISTS = ["open", "resolved", "suspended"] as const;
+
+export function Moderation() {
+  const [list, setList] = useState<(typeof LISTS)[number]>("open");
+  return (
+    <Dialog title={t.reports} wide>
+      <div class="segments">
+        {LISTS.map((name) => (
+          <button
+            key={name}
+            type="button"
+            aria-pressed={name === list}
+            onClick={() => setList(name)}
+          >
+            {t.reportLists[name]}
+          </button>
+        ))}
+      </div>
+      {list === "suspended" ? <Suspended /> : <Page key={list} state={list} />}
+    </Dialog>
+  );
+}
+
+/** One page of reports, and on request the next. */
+function Page(query: { state: ReportView["state"]; cursor?: string }) {
+  const { answer, status } = useAnswer(() => http.get("/v1/moderation/reports", { query }));
+  const [more, setMore] = useState(false);
+  if (!answer) return status;
+  const { reports, next } = answer;
+  return (
+    <>
+      {reports.map((report) => (
+        <Entry key={report.report_id} listed={report} />
+      ))}
+      {!next && reports.length === 0 && <p class="hint">{t.nothingHere}</p>}
+      {next && more && <Page state={query.state} cursor={next} />}
+      {next && !more && (
+        <button type="button" class="button" onClick={() => setMore(true)}>
+          {t.showMore}
+        </button>
+      )}
+    </>
+  );
+}
+
+/** It stays in the list once resolved, because a second action may follow. */
+function Entry({ listed }: { listed: ReportView }) {
+  const [report, setReport] = useState(listed);
+  const { report_id: id, reason, reporter, note, message, context = [], actions } = report;
+  const ref = useRef<HTMLElement>(null);
+  const resolve = async (body: ResolveReport) => {
+    setReport(await http.post("/v1/moderation/reports/{id}", { path: { id }, body }));
+    ref.current?.focus();
+  };
+  return (
+    <section ref={ref} class="entry" tabIndex={-1}>
+      <h3>
+        <bdi>{new Map(Object.entries(t.reasons)).get(reason) ?? reason}</bdi> ·{" "}
+        {reporter ? t.reportedBy(isolate(nameOf(reporter))) : t.automatic} · {brief(report.ts_ms)}
+      </h3>
+      {note && <p dir="auto">{note}</p>}
+      {context.length > 0 && (
+        <details class="hint">
+          <summary>{t.earlierMessages}</summary>
+          {context.map((copy) => (
+            <Evidence key={copy.seq} {...copy} />
+          ))}
+        </details>
+      )}
+      <blockquote>
+        <Evidence sender={report.sender} body={t.deleted} {...message} />
+      </blockquote>
+      {actions.map(({ action, by, ts_ms }) => (
+        <p key={`${action} ${ts_ms}`} class="hint">
+          {t.decided[action]} · <bdi>{nameOf(by)}</bdi> · {brief(ts_ms)}
+        </p>
+      ))}
+      <Decision key={actions.length} report={report} resolve={resolve} />
+    </section>
+  );
+}
+
+/** As it was typed: a reported link must not be one click away. */
+function Evidence({
+  sender,
+  body,
+  media_ids = [],
+}: Pick<MessageCopy, "sender" | "body" | "media_ids">) {
+  return (
+    <p>
+      <strong>
+        <bdi>@{sender}</bdi>
+      </strong>{" "}
+      <bdi>{body}</bdi>{" "}
+      {media_ids.length > 0 && <span class="tag">{t.files(media_ids.length)}</span>}
+    </p>
+  );
+}
+
+/** Each action takes a second press, because few can be undone. */
+function Decision({
+  report,
+  resolve,
+}: {
+  report: ReportView;
+  resolve(body: ResolveReport): Promise<void>;
+}) {
+  const [action, setAction] = useState<ResolveReport["action"]>();
+  const possible = (
+    ["dismiss", report.verdict === "hold" ? "release" : "delete_message", "suspend_user"] as const
+  ).filter((name) =>
+    name === "dismiss"
+      ? report.state === "open"
+      : !report.actions.some((done) => done.action === name),
+  );
+  return (
+    <>
+      <div class="chips">
+        {possible.map((name) => (
+          <button
+            key={name}
+            type="button"
+            class="chip"
+            aria-pressed={name === action}
+            onClick={() => setAction(name === action ? undefined : name)}
+          >
+            {t.decide[name]}
+          </button>
+        ))}
+      </div>
+      {action && (
+        <Form
+          action={t.confirm}
+          onSubmit={({ reason, hours }) =>
+            resolve({ action, reason, duration_s: Number(hours) * 3_600 || undefined })
+          }
+        >
+          {action === "suspend_user" && (
+            <>
+              <Field label={t.reasonShown} name="reason" required />
+              <Select<string>
+                label={t.validFor}
+                name="hours"
+                options={{ ...t.hours, none: t.noLimit }}
+              />
+            </>
+          )}
+        </Form>
+      )}
+    </>
+  );
+}
+
+function Suspended() {
+  const { answer, status, reload } = useAnswer(() => http.get("/v1/moderation/suspensions"));
+  const lift = (user: string) =>
+    attempt(http.delete("/v1/moderation/suspensions/{user}", { path: { user } }).then(reload));
+  if (!answer) return status;
+  if (answer.suspensions.length === 0) return <p class="hint">{t.nothingHere}</p>;
+  return answer.suspensions.map(({ user_id, reason, until_ms }) => (
+    <div key={user_id} class="setting">
+      <span class="lines">
+        <bdi class="clip">@{user_id}</bdi>
+        <span class="hint">
+          <bdi>{reason}</bdi> · {until_ms ? t.until(brief(until_ms)) : t.noLimit}
+        </span>
+      </span>
+      <button type="button" class="chip" onClick={() => lift(user_id)}>
+        {t.reinstate}
+      </button>
+    </div>
+  ));
+}

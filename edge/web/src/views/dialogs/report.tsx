@@ -1,0 +1,47 @@
+// Reports a message to the moderators. Blocking its sender helps at once, so that is offered too.
+
+import type { MessagePayload as Message } from "@hearth/client";
+import { useState } from "preact/hooks";
+import { http } from "../../connection/session.ts";
+import { offers } from "../../identity/config.ts";
+import { blocked, nameOf, setBlocked } from "../../model/people.ts";
+import { wordsOf } from "../../text/files.ts";
+import { isolate, t } from "../../text/language.ts";
+import { excerpt } from "../../text/markdown.tsx";
+import { close, Dialog } from "../controls/dialog.tsx";
+import { Field, Form, Select, Switch } from "../controls/form.tsx";
+
+export function Report({ id, message }: { id: string; message: Message }) {
+  const { seq, sender } = message;
+  const [block, setBlock] = useState(false);
+  const [sent, setSent] = useState(false);
+  const submit = async ({ reason = "", note }: Record<string, string>) => {
+    if (block) await setBlocked(sender, true);
+    await http.post("/v1/reports", {
+      body: { conversation_id: id, seq, reason, note: note || undefined },
+    });
+    setSent(true);
+  };
+  // One form for both steps, so its button keeps the focus.
+  return (
+    <Dialog title={t.report}>
+      <Form action={sent ? t.close : t.sendReport} onSubmit={sent ? async () => close() : submit}>
+        {sent ? (
+          <p role="alert">{t.reported}</p>
+        ) : (
+          <>
+            <p class="entry" dir="auto">
+              {excerpt(wordsOf(message))}
+            </p>
+            <Select label={t.reason} name="reason" options={t.reasons} />
+            <Field label={t.note} name="note" />
+            {offers("blocks") && !blocked.value.includes(sender) && (
+              <Switch label={t.alsoBlock(isolate(nameOf(sender)))} on={block} onChange={setBlock} />
+            )}
+            <p class="hint">{t.reportHint}</p>
+          </>
+        )}
+      </Form>
+    </Dialog>
+  );
+}

@@ -1,0 +1,88 @@
+// The files of a message. A picture has its size before it loads, so the list never jumps.
+
+import type { AttachmentPayload } from "@hearth/client";
+import { useEffect, useState } from "preact/hooks";
+import { online } from "../../connection/session.ts";
+import { download, readImage, readThumbnail } from "../../model/media.ts";
+import { attempt } from "../../model/notices.ts";
+import { fileSize } from "../../text/files.ts";
+import { t } from "../../text/language.ts";
+import { Dialog, show } from "../controls/dialog.tsx";
+import { Icon } from "../controls/icon.tsx";
+
+const PICTURE_MAX_PX = 300;
+const PICTURE_MIN_PX = 72;
+
+export function Attachments({ files }: { files: AttachmentPayload[] }) {
+  return (
+    <div class="attachments">
+      {files.map((file) =>
+        file.width ? (
+          <Picture key={file.media_id} {...file} />
+        ) : (
+          <Download key={file.media_id} {...file} />
+        ),
+      )}
+    </div>
+  );
+}
+
+function Picture(file: AttachmentPayload) {
+  const { name, width = 1, height = 1 } = file;
+  const { url, failed, retry } = useImage(file.media_id, readThumbnail);
+  const scale = Math.min(1, PICTURE_MAX_PX / Math.max(width, height));
+  const [across, down] = [width, height].map((px) => Math.max(PICTURE_MIN_PX, px * scale));
+  return (
+    <button
+      type="button"
+      class="picture"
+      aria-label={failed ? `${t.retry}: ${name}` : name}
+      style={{ inlineSize: `${across}px`, aspectRatio: `${across} / ${down}` }}
+      onClick={failed ? retry : () => show(<Viewer {...file} />)}
+    >
+      {failed ? t.retry : url && <img src={url} alt="" />}
+    </button>
+  );
+}
+
+function Viewer(file: AttachmentPayload) {
+  const { name = "", width, height } = file;
+  const small = useImage(file.media_id, readThumbnail);
+  const whole = useImage(file.media_id, readImage);
+  return (
+    <Dialog title={name} wide>
+      <img class="whole" src={whole.url ?? small.url} alt={name} width={width} height={height} />
+      <Download {...file} />
+    </Dialog>
+  );
+}
+
+function Download({ media_id, name, bytes = 0 }: AttachmentPayload) {
+  return (
+    <button type="button" class="file" onClick={() => attempt(download(media_id))}>
+      <Icon name="download" label={t.download} />
+      <span class="lines">
+        <bdi class="clip">{name}</bdi>
+        <span class="hint">{fileSize(bytes)}</span>
+      </span>
+    </button>
+  );
+}
+
+/** A failed read is repeated when the page is back online. */
+function useImage(id: string, read: typeof readThumbnail) {
+  const [{ url, failed }, setState] = useState<{ url?: string; failed?: boolean }>({});
+  const [round, setRound] = useState(0);
+  useEffect(() => {
+    if (url) return;
+    const stop = new AbortController();
+    setState({});
+    read(id, stop.signal).then(
+      (blob) => stop.signal.aborted || setState({ url: URL.createObjectURL(blob) }),
+      () => stop.signal.aborted || setState({ failed: true }),
+    );
+    return () => stop.abort();
+  }, [round, online.value]);
+  useEffect(() => () => URL.revokeObjectURL(url ?? ""), [url]);
+  return { url, failed, retry: () => setRound(round + 1) };
+}

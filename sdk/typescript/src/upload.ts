@@ -1,0 +1,106 @@
+/** A file on its way: announced at an edge, sent to signed URLs, then checked by the mesh. */
+
+import { asHearthError, HearthError } from "./error.ts";
+import { put } from "./http/put.ts";
+import type { Http } from "./http.ts";
+import type { MediaPayload, UploadResponse } from "./types.gen.ts";
+import { sleep } from "./waiting.ts";
+
+/** A broken line costs at most one part. */
+const PART_BYTES = 8 * 1_024 * 1_024;
+const RESIGN_MS = 60_000;
+const POLL_MIN_MS = 250;
+const POLL_MAX_MS = 5_000;
+
+export interface UploadOptions {
+  /** Gets the bytes sent so far: steadily in a browser, elsewhere after each part. */
+  onProgress?(bytes: number): void;
+  signal?: AbortSignal;
+}
+
+export class FileUpload {
+  readonly #http: Http;
+  readonly #file: File;
+  readonly #query: { proxy?: boolean };
+  #id: string | undefined;
+  #isSent = false;
+
+  /** With `proxy` the bytes go through an edge: for a page that may not talk to the bucket. */
+  constructor(http: Http, file: File, { proxy }: { proxy?: boolean } = {}) {
+    this.#query = { proxy };
+    this.#http = http;
+    this.#file = file;
+  }
+
+  /**
+   * Resolves when a message may attach the file. Throws a `HearthError`, or the reason of the
+   * aborted signal. Another call after a failure sends only the missing parts.
+   */
+  async run(options: UploadOptions = {}): Promise<MediaPayload> {
+    const { signal } = options;
+    try {
+      const id = (this.#isSent && this.#id) || (await this.#send(options));
+      const media = await this.#complete(id, signal);
+      if (media.state === "ready") return media;
+      this.#id = undefined;
+      throw new HearthError({ code: "rejected", message: media.reason ?? media.state });
+    } catch (thrown) {
+      if (signal?.aborted) throw signal.reason;
+      const error = asHearthError(thrown);
+      this.#isSent &&= error.code === "unreachable";
+      throw error;
+    }
+  }
+
+  async #send({ onProgress, signal }: UploadOptions): Promise<string> {
+    const { media_id, upload } = (await this.#resume(signal)) ?? (await this.#create(signal));
+    this.#id = media_id;
+    const signedAt = Date.now();
+    let hasSent = false;
+    const whole = { offset: 0, bytes: this.#file.size, url: upload.url, uploaded: false };
+    for (const { offset, bytes, url, uploaded } of upload.parts ?? [whole]) {
+      const body = this.#file.slice(offset, offset + bytes);
+      const onSent = (sent: number) => onProgress?.(offset + sent);
+      if (!uploaded) {
+        // The URLs last minutes, and a large file may take longer.
+        if (hasSent && Date.now() > signedAt + RESIGN_MS) return this.#send({ onProgress, signal });
+        await put({ ...upload, url, body, onSent, signal });
+        hasSent = true;
+      }
+      onSent(bytes);
+    }
+    this.#isSent = true;
+    return media_id;
+  }
+
+  #create(signal?: AbortSignal): Promise<UploadResponse> {
+    const { name, type, size: bytes } = this.#file;
+    const content_type = type || "application/octet-stream";
+    const part_bytes = bytes > PART_BYTES ? PART_BYTES : undefined;
+    return this.#http.post("/v1/media", {
+      body: { name, content_type, bytes, part_bytes },
+      query: this.#query,
+      signal,
+    });
+  }
+
+  /** Gives nothing when the earlier upload has expired, or its region is lost. */
+  async #resume(signal?: AbortSignal): Promise<UploadResponse | undefined> {
+    if (!this.#id) return undefined;
+    return this.#http
+      .get("/v1/media/{id}/upload", { path: { id: this.#id }, query: this.#query, signal })
+      .catch((error) =>
+        asHearthError(error).code === "unreachable" ? Promise.reject(error) : undefined,
+      );
+  }
+
+  async #complete(id: string, signal?: AbortSignal): Promise<MediaPayload> {
+    const request = { path: { id }, query: this.#query, signal };
+    let media = await this.#http.post("/v1/media/{id}/complete", request);
+    for (let pauseMs = POLL_MIN_MS; media.state === "scanning"; pauseMs *= 1.5) {
+      await sleep(Math.min(pauseMs, POLL_MAX_MS), signal);
+      media = await this.#http.post("/v1/media/{id}/complete", request);
+    }
+    return media;
+  }
+}

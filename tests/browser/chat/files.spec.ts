@@ -1,0 +1,91 @@
+import { randomBytes } from "node:crypto";
+import { readFile, writeFile } from "node:fs/promises";
+import { expect } from "@playwright/test";
+import { test } from "./support/stage.ts";
+
+test("files come by button, drop and paste, and arrive in another region", async ({ stage }) => {
+  const [user, other] = [stage.user("painter"), stage.user("patron", "us-east")];
+  const id = await user.direct(other);
+  const [painter, patron] = [await stage.signIn(user, id), await stage.signIn(other, id)];
+  const buffer = await painter.page.screenshot({ clip: { x: 0, y: 0, width: 800, height: 500 } });
+  const [chooser] = await Promise.all([
+    painter.page.waitForEvent("filechooser"),
+    painter.press("Attach files"),
+  ]);
+  await chooser.setFiles({ name: "view.png", mimeType: "image/png", buffer });
+  await painter.composer.evaluate((field) => {
+    const holding = (name: string) => {
+      const data = new DataTransfer();
+      data.items.add(new File([`This is ${name}`], name));
+      return data;
+    };
+    const bubbles = true;
+    for (const name of ["dropped.txt", "mistake.txt"])
+      field.dispatchEvent(new DragEvent("drop", { bubbles, dataTransfer: holding(name) }));
+    field.dispatchEvent(
+      new ClipboardEvent("paste", { bubbles, clipboardData: holding("pasted.txt") }),
+    );
+  });
+  await painter.press("Remove: mistake.txt");
+  await expect(painter.page.locator(".uploads img")).toHaveJSProperty("naturalWidth", 800);
+  await painter.inspectWideAndNarrow("uploads");
+  await painter.press("Send");
+
+  await expect(patron.feed.locator(".file bdi")).toHaveText(["dropped.txt", "pasted.txt"]);
+  await expect(patron.button("view.png").locator("img")).not.toHaveJSProperty("naturalWidth", 0);
+  await patron.inspectWideAndNarrow("attachments");
+  await patron.press("view.png");
+  await expect(patron.dialog.getByAltText("view.png")).toHaveJSProperty("naturalWidth", 800);
+  await patron.inspect("picture");
+  await patron.press("Close");
+  await painter.act("", "More", "Delete");
+  await painter.press("Delete");
+  await expect(patron.feed.locator(".attachments")).toHaveCount(0);
+});
+
+test("a broken upload holds up no other message, and resumes at its missing part", async ({
+  stage,
+}) => {
+  const user = stage.user("hauler");
+  const id = await user.group("Cargo", []);
+  const tab = await stage.signIn(user, id);
+  const { page } = tab;
+  // The second part hangs until the story cuts it.
+  await page.evaluate(() => {
+    const { send } = XMLHttpRequest.prototype;
+    const sizes: number[] = [];
+    Object.assign(window, { sizes });
+    XMLHttpRequest.prototype.send = function (body: Blob) {
+      if (sizes.push(body.size) !== 2) return send.call(this, body);
+      const cut = () => {
+        send.call(this, body);
+        this.abort();
+      };
+      Object.assign(window, { cut });
+    };
+  });
+  const [part, rest] = [8 * 1_024 * 1_024, 500_000];
+  const buffer = Buffer.concat([Buffer.alloc(part), randomBytes(rest)]);
+  const path = test.info().outputPath("crate.bin");
+  await writeFile(path, buffer);
+  await page.locator("input[type=file]").setInputFiles(path);
+  await tab.say("The crate");
+  await tab.say("Meanwhile");
+  await page.waitForFunction("'cut' in window");
+  await expect(page.getByRole("progressbar")).toHaveJSProperty("value", part);
+  await page.evaluate("cut()");
+  await expect(page.getByRole("alert")).toHaveText("The upload broke off.");
+  await tab.inspectWideAndNarrow("broken upload");
+
+  await page.getByRole("link", { name: "Hearth" }).click();
+  await expect(tab.inboxRow("Cargo")).toContainText("Draft: The crate");
+  await tab.inboxRow("Cargo").click();
+  await tab.press("Retry: crate.bin");
+  await expect(tab.message("The crate")).toHaveAttribute("aria-posinset", "2");
+  expect(await page.evaluate("sizes")).toEqual([part, rest, rest]);
+  const [saved] = await Promise.all([
+    page.waitForEvent("download"),
+    tab.feed.getByRole("button", { name: "crate.bin" }).click(),
+  ]);
+  expect(buffer.equals(await readFile(await saved.path()))).toBe(true);
+});

@@ -1,0 +1,76 @@
+// Chromium subscribes only at Google, so the story stands in for `subscribe` and delivers by DevTools.
+// tests/services/push.rs has the way from the mesh to a real browser.
+
+import { createECDH, randomBytes } from "node:crypto";
+import { expect } from "@playwright/test";
+import { test } from "./support/stage.ts";
+
+test("push is offered after the first message, shows once, and ends with the sign-out", async ({
+  stage,
+}) => {
+  const [user, other] = [stage.user("sleeper"), stage.user("rooster")];
+  const id = await user.group("Farm", [other]);
+  const tab = await stage.signIn(user, id);
+  const { page } = tab;
+  await page.context().grantPermissions(["notifications"]);
+  const keys = {
+    p256dh: createECDH("prime256v1").generateKeys("base64url"),
+    auth: randomBytes(16).toString("base64url"),
+  };
+  await page.evaluate(
+    (json) => {
+      PushManager.prototype.subscribe = async () =>
+        ({ toJSON: () => json }) as unknown as PushSubscription;
+    },
+    { endpoint: "http://127.0.0.1:1/push", keys },
+  );
+  const devices = async () => JSON.stringify(await user.http.get("/v1/devices"));
+
+  await expect(tab.button("Notify me")).toHaveCount(0);
+  await tab.say("Wake me at six");
+  await expect(tab.button("Notify me")).toBeVisible();
+  await tab.inspectWideAndNarrow("notification offer");
+  await tab.press("Notify me");
+  await expect.poll(devices).toContain("webpush");
+
+  const devtools = await page.context().newCDPSession(page);
+  let registrationId = "";
+  devtools.on("ServiceWorker.workerRegistrationUpdated", ({ registrations }) => {
+    registrationId ||= registrations[0]?.registrationId ?? "";
+  });
+  await devtools.send("ServiceWorker.enable");
+  await expect.poll(() => registrationId).not.toBe("");
+  const shown = () =>
+    page.evaluate(async () => {
+      const all = await (await navigator.serviceWorker.ready).getNotifications();
+      return all.map(({ title, body }) => `${title} | ${body}`);
+    });
+  for (const [content, line] of [
+    [{}, "Farm | New message"],
+    [{ sender: "rooster", body: "Six!" }, "Farm | \u2068rooster\u2069: Six!"],
+  ] as const) {
+    const data = JSON.stringify({
+      type: "message",
+      conversation_id: id,
+      seq: 2,
+      tag: "t",
+      badge: 1,
+      ...content,
+    });
+    // The group's name reaches the cache a moment later.
+    await expect(async () => {
+      await devtools.send("ServiceWorker.deliverPushMessage", {
+        origin: user.edge,
+        registrationId,
+        data,
+      });
+      await expect.poll(shown, { timeout: 2_000 }).toEqual([line]);
+    }).toPass({ timeout: 60_000 });
+  }
+  await other.post(id, "Six!");
+  await expect.poll(shown).toEqual([]);
+
+  await tab.press("Settings", "Sign out", "Sign out");
+  await expect(tab.button("Sign in")).toBeVisible();
+  await expect.poll(devices).not.toContain("webpush");
+});

@@ -1,0 +1,43 @@
+import { expect } from "@playwright/test";
+import { test } from "./support/stage.ts";
+
+test("a search marks its words, and leads to an old message by keyboard alone", async ({
+  stage,
+}) => {
+  const [user, other] = [stage.user("seeker"), stage.user("sage")];
+  const [log, direct] = [await other.group("Logbook", [user]), await other.direct(user)];
+  await other.post(log, "🔥 The <b> Lantern hangs by the door");
+  await Promise.all(
+    Array.from({ length: 104 }, (_, n) => (n % 2 ? user : other).post(log, `entry ${n}`)),
+  );
+  await other.post(await other.group("Private", []), "My own lantern");
+  await other.post(direct, "Have you seen the lantern?");
+  const count = async (q: string) =>
+    (await other.http.get("/v1/search", { query: { q, limit: 50 } })).hits.length;
+  await expect.poll(async () => [await count("lantern"), await count("entry")]).toEqual([3, 50]);
+
+  const tab = await stage.signIn(user, direct);
+  const { keyboard } = tab.page;
+  const field = tab.dialog.getByRole("searchbox");
+  await expect(tab.inboxRow("Logbook")).toBeVisible();
+  await keyboard.press("Control+f");
+  await expect(field).toBeFocused();
+  await field.fill("entry");
+  await tab.press("Show more");
+  await expect(tab.dialog.getByRole("listitem")).toHaveCount(40);
+  await field.fill("lantern");
+  await expect(tab.dialog.locator("mark")).toHaveText(["lantern", "Lantern"]);
+  await tab.inspectWideAndNarrow("search");
+  for (const key of ["ArrowDown", "ArrowDown", "Enter"]) await keyboard.press(key);
+  await expect(tab.message("by the door")).toBeFocused();
+  await expect(tab.message("by the door")).toBeInViewport();
+  await tab.inspect("found message");
+
+  await keyboard.press("End");
+  await expect(tab.message("by the door")).not.toBeInViewport();
+  await tab.press("Search messages");
+  await tab.toggle("Only in this conversation", true);
+  await expect(tab.dialog.locator("mark")).toHaveText(["Lantern"]);
+  await tab.dialog.locator("mark").click();
+  await expect(tab.message("by the door")).toBeInViewport();
+});
