@@ -103,7 +103,7 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
         RequestBody::RenewToken { token } => {
             session.begin_requests(1);
             let renewing = answer_renewal(shared.clone(), session.clone(), id, token);
-            shared.tasks.spawn_until_stop("renewal", renewing);
+            shared.tasks.spawn_until_stop("renewal", session.queue_renewal(renewing));
         }
         RequestBody::Ping => {
             let echo = Echo { re: id, ..Echo::default() };

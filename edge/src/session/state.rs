@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use auth::SignedBy;
 use conversation::delivery::SubscriberId;
+use tokio::sync::oneshot;
 use wire::client::close;
 use wire::command::Actor;
 use wire::presence::Privacy;
@@ -32,6 +33,8 @@ pub(crate) struct Session {
     /// When its token ends, or its longest life, milliseconds since 1970; and what vouches for its
     /// user.
     vouched: Mutex<(u64, SignedBy)>,
+    /// Closes when the latest `token.renew` is answered.
+    renewal: Mutex<Option<oneshot::Receiver<()>>>,
     /// The number of the ticket by which it is resumed.
     pub(crate) ticket: u128,
     /// Its client has sent a frame.
@@ -88,6 +91,7 @@ impl Session {
             is_named,
             since_ms,
             vouched: Mutex::new(vouched),
+            renewal: Mutex::default(),
             ticket: rand::random(),
             has_spoken: AtomicBool::new(false),
             outbox: Outbox::new(account),
@@ -126,6 +130,23 @@ impl Session {
     /// What vouches for its user.
     pub(crate) fn signed_by(&self) -> SignedBy {
         self.vouched().1
+    }
+
+    /// Delays a renewal until the earlier ones have ended, so the token that came last counts.
+    pub(super) fn queue_renewal<F: Future<Output = ()>>(
+        &self,
+        renewal: F,
+    ) -> impl Future<Output = ()> + use<F> {
+        let (running, ended) = oneshot::channel();
+        let earlier = self.renewal.lock().unwrap_or_else(PoisonError::into_inner).replace(ended);
+        async move {
+            if let Some(earlier) = earlier {
+                // Nothing is ever sent: only the end counts.
+                let _ = earlier.await;
+            }
+            renewal.await;
+            drop(running);
+        }
     }
 
     /// Another token vouches for its user from now on.
