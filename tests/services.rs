@@ -5,6 +5,8 @@
 // The SDK's example, which a story runs, knows it by this name.
 extern crate client as hearth_client;
 
+#[path = "services/clients.rs"]
+mod clients;
 #[path = "services/export.rs"]
 mod export;
 #[path = "services/hooks.rs"]

@@ -3,10 +3,15 @@
 //! A request goes to the preferred edge; when that one cannot be reached or says to come back
 //! later, to the next, until it is answered or [`crate::Options::http_timeout`] is over. Everything
 //! here may be repeated without harm, but for one thing: when the answer to [`Http::create_group`]
-//! is lost, a second, empty group may be left behind.
+//! is lost, a second, empty group may be left behind. The same holds for hooks, bots and uploads.
 
 mod groups;
+mod hooks;
+mod media;
+mod moderation;
 mod people;
+mod push;
+mod search;
 mod transport;
 
 use std::sync::Arc;
@@ -26,6 +31,11 @@ use wire::{ClientMsgId, ConversationId, ErrorCode};
 
 use crate::rotation::Rotation;
 use crate::{Ack, Endpoints, Options, Tokens, Trust};
+pub use hooks::{Bot, Hook, Subscription, SubscriptionTest};
+pub use media::TransferError;
+pub use moderation::{Evidence, Report, ReportAction, ReportPage};
+pub use push::{PushAddress, WebPushKeys, WebPushSubscription};
+pub use search::{Hit, Search, SearchPage};
 pub use transport::connect;
 pub(crate) use transport::{Answer, Transport};
 

@@ -22,7 +22,7 @@
 //! | `order` | `seq` order per conversation: duplicates dropped, holes asked for |
 //! | `changes` | edits, deletions, reactions and members, in the order of `ver` |
 //! | `events` | [`Events`]: what a program reads |
-//! | [`http`](mod@http) | groups, members, history, inbox |
+//! | [`http`](mod@http) | groups, members, history, inbox; push, search, files, hooks, reports |
 //!
 //!
 //! ```no_run

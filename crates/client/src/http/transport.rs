@@ -61,7 +61,12 @@ impl Transport {
         if body.is_some() {
             request = request.header(header::CONTENT_TYPE, "application/json");
         }
-        let request = match request.body(Full::new(body.unwrap_or_default())) {
+        self.send(request, body.unwrap_or_default()).await
+    }
+
+    /// Adds no token, so it may go to any host.
+    pub(crate) async fn send(&self, request: ::http::request::Builder, body: Bytes) -> Answer {
+        let request = match request.body(Full::new(body)) {
             Ok(request) => request,
             Err(error) => return Answer::Nobody(format!("not a request: {error}")),
         };

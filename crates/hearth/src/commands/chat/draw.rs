@@ -69,7 +69,7 @@ pub(super) fn draw(
         draw_members(frame, right, model);
     }
     let scroll = draw_talk(frame, middle, model, scroll);
-    let writing = model.writing(Instant::now());
+    let writing = model.transfer.clone().or_else(|| model.writing(Instant::now()));
     draw_composer(frame, foot, composer, scroll, writing);
     scroll
 }

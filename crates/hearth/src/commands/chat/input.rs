@@ -66,6 +66,22 @@ pub(super) enum Input {
     Thread(String),
     /// Goes on in the thread of the last message of somebody else, or begins one there.
     Answer(String),
+    /// Finds messages in all rooms.
+    Search(String),
+    /// To a hit of the last search, from 1.
+    Jump(usize),
+    /// Sends the file at this path.
+    Upload(String),
+    /// The last file whose name has this text.
+    Save(String),
+    /// The last message of somebody else that has this text.
+    Report {
+        reason: String,
+        text: String,
+    },
+    Hooks(Hooks),
+    /// Whether the terminal may ring.
+    Bell(bool),
     /// Older messages.
     History,
     /// The rooms, numbered.
@@ -76,6 +92,16 @@ pub(super) enum Input {
     Quit,
     /// Not understood; why.
     Wrong(String),
+}
+
+/// About the room's incoming webhooks.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Hooks {
+    List,
+    /// With this name.
+    Add(String),
+    /// By its id.
+    Remove(String),
 }
 
 /// Shown by `/help`.
@@ -105,6 +131,13 @@ pub(super) const HELP: &[&str] = &[
     "/away /dnd         say that you are elsewhere, or not to be disturbed",
     "/online /invisible say that you are there, or nothing",
     "/history           what was said before",
+    "/search WORDS      find messages in all your rooms",
+    "/jump N            go to the room of a hit, and read around it",
+    "/upload FILE       send a file",
+    "/save [NAME]       save the last file, or the last one so named, in the current folder",
+    "/report WHY [TEXT] report the last message of somebody else, or the last one with this text",
+    "/hooks             programs that post here; /hooks add NAME; /hooks remove ID",
+    "/bell on|off       ring for direct messages and mentions",
     "/name NAME         what you want to be called",
     "/whois USER        what somebody says of themself",
     "/find NAME         people whose name begins so",
@@ -131,6 +164,10 @@ impl Input {
         if command.contains('\n') {
             return Self::Say(text.to_owned());
         }
+        Self::command(command)
+    }
+
+    fn command(command: &str) -> Self {
         let mut words = command.split_whitespace().map(str::to_owned);
         let verb = words.next().unwrap_or_default();
         let rest: Vec<String> = words.collect();
@@ -176,6 +213,19 @@ impl Input {
             ("reply", [_, ..]) => Self::Reply(said(command)),
             ("answer", [_, ..]) => Self::Answer(said(command)),
             ("thread", _) => Self::Thread(rest.join(" ")),
+            ("search", [_, ..]) => Self::Search(said(command)),
+            ("jump", [number]) if let Ok(number) = number.parse() => Self::Jump(number),
+            ("upload", [_, ..]) => Self::Upload(said(command)),
+            ("save", _) => Self::Save(said(command)),
+            ("report", [reason, text @ ..]) => {
+                Self::Report { reason: reason.clone(), text: text.join(" ") }
+            }
+            ("hooks", []) => Self::Hooks(Hooks::List),
+            ("hooks", [what, _, ..]) if what == "add" => {
+                Self::Hooks(Hooks::Add(rest[1..].join(" ")))
+            }
+            ("hooks", [what, id]) if what == "remove" => Self::Hooks(Hooks::Remove(id.clone())),
+            ("bell", [state]) if state == "on" || state == "off" => Self::Bell(state == "on"),
             ("history", []) => Self::History,
             ("rooms" | "inbox", []) => Self::Rooms,
             ("switch", [to]) => Self::Switch(to.clone()),

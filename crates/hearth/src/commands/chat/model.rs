@@ -8,16 +8,20 @@
 //! | [`agreements`] | what its members agree on, and what they have pinned |
 //! | [`presence`] | who is there |
 //! | [`amendments`] | edits, deletions, reactions, and who writes |
+//! | [`files`], [`search`], [`bell`] | attachments; hits; when to ring |
 //!
 //! Something else that is shown of a room is a file beside these: its part of [`Room`], and the
 //! methods of [`Model`] that change it.
 
 mod agreements;
 mod amendments;
+mod bell;
+mod files;
 mod members;
 mod messages;
 mod presence;
 mod receipts;
+mod search;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
@@ -26,6 +30,7 @@ use time::{OffsetDateTime, UtcOffset};
 use wire::client::event::{MemberPayload, PresenceState};
 use wire::{ConversationId, Durability, TenantId, UserId};
 
+pub(super) use self::files::with_files;
 pub(super) use self::messages::{Delivery, Pending, Shown};
 pub(super) use self::receipts::{Reading, Tick};
 use crate::text::harmless;
@@ -45,6 +50,9 @@ pub(super) struct Model {
     pub(super) asides: VecDeque<String>,
     /// Entered while a room opens, and meant for it.
     pub(super) typed_ahead: VecDeque<String>,
+    /// How far a file has come, in words.
+    pub(super) transfer: Option<String>,
+    pub(super) bell: bell::Bell,
     /// What happened since it was last taken, for those who show one line at a time.
     news: VecDeque<News>,
     /// Who is there, of those in the room that is open and of those with whom the user talks alone.
@@ -109,6 +117,8 @@ impl Model {
             current: None,
             asides: VecDeque::new(),
             typed_ahead: VecDeque::new(),
+            transfer: None,
+            bell: bell::Bell::default(),
             news: VecDeque::new(),
             presences: BTreeMap::new(),
         }
@@ -172,12 +182,14 @@ impl Model {
         self.rooms[n].unread = 0;
     }
 
+    fn local(&self, ts_ms: u64) -> Option<OffsetDateTime> {
+        let at = OffsetDateTime::from_unix_timestamp(i64::try_from(ts_ms / 1000).ok()?).ok()?;
+        at.checked_to_offset(self.offset)
+    }
+
     /// `12:30`, where the user is.
     fn clock(&self, ts_ms: u64) -> String {
-        let at = i64::try_from(ts_ms / 1000)
-            .ok()
-            .and_then(|s| OffsetDateTime::from_unix_timestamp(s).ok());
-        at.map(|at| at.to_offset(self.offset))
+        self.local(ts_ms)
             .map_or_else(|| "--:--".to_owned(), |at| format!("{:02}:{:02}", at.hour(), at.minute()))
     }
 }

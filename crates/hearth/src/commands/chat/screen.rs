@@ -76,6 +76,9 @@ async fn show(screen: &mut Screen, talk: &mut Talk, events: &mut Events) -> anyh
         talk.model.news().for_each(drop);
         let View { composer, scroll, .. } = &mut view;
         screen.0.draw(|frame| *scroll = draw::draw(frame, &talk.model, composer, *scroll))?;
+        if std::mem::take(&mut talk.model.bell.is_due) {
+            screen.ring()?;
+        }
         if scroll.lines == 0 {
             talk.seen();
         }

@@ -2,26 +2,31 @@
 //! beside and comes back as an [`Outcome`].
 
 mod amendments;
+mod files;
 mod groups;
+mod hooks;
+mod outcomes;
 mod people;
 mod replies;
 mod rooms;
+mod search;
 
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use client::{Ack, Client, Event, Events, Http, HttpError, SendError};
+use client::{Client, Event, Events, Http, HttpError};
+use tokio::sync::watch;
 use tokio::task::JoinSet;
 use wire::client::MessageContent;
-use wire::client::event::{GroupPayload, MemberPayload};
-use wire::client::http::{
-    ChangeMembers, CreateGroup, HistoryResponse, InboxEntry, InviteResponse, ReceiptsResponse,
-};
+use wire::client::event::GroupPayload;
+use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::{ConversationId, ConversationKind, UserId};
 
+use self::files::Transfer;
+use self::outcomes::Outcome;
 use super::input::{HELP, Input};
-use super::model::Model;
-use super::person::Told;
+use super::model::{Model, with_files};
+use crate::text::harmless;
 
 /// Messages of one page of history.
 const PAGE: u16 = 50;
@@ -51,6 +56,10 @@ pub(super) struct Talk {
     watched: BTreeSet<UserId>,
     /// What to open once the inbox is known.
     wanted: Option<String>,
+    /// The places of the last search's hits.
+    hits: Vec<(ConversationId, u64)>,
+    /// How far a file has come. Only the latest word counts.
+    progress: (watch::Sender<String>, watch::Receiver<String>),
     /// What could not be done, in words.
     failures: Vec<String>,
 }
@@ -62,31 +71,6 @@ pub(super) enum Flow {
     Quit,
     /// The mesh lets the user in no more.
     ShutOut,
-}
-
-/// What came of something that took time.
-pub(super) enum Outcome {
-    Inbox(Result<Vec<InboxEntry>, HttpError>),
-    Opened(Result<GroupPayload, HttpError>),
-    Named(Result<GroupPayload, HttpError>),
-    /// Others have let the user in.
-    Joined(Result<GroupPayload, HttpError>),
-    Changed(Result<GroupPayload, HttpError>),
-    /// Of a room that the user goes to.
-    Newest(ConversationId, Result<HistoryResponse, HttpError>),
-    /// Asked for by the user.
-    Older(ConversationId, Result<HistoryResponse, HttpError>),
-    /// A thread, from its first message on.
-    Thread(Result<HistoryResponse, HttpError>),
-    /// Who has read what, of a room that the user goes to.
-    Read(ConversationId, Result<ReceiptsResponse, HttpError>),
-    Members(Result<Vec<MemberPayload>, HttpError>),
-    /// Something of the room or of a message. The event tells what it is now.
-    Set(Result<(), HttpError>),
-    Left(Result<(), HttpError>),
-    Invited(Result<InviteResponse, HttpError>),
-    Told(Told),
-    Sent(ConversationId, String, Result<Ack, SendError>),
 }
 
 impl Talk {
@@ -109,6 +93,8 @@ impl Talk {
             slowed: false,
             watched: BTreeSet::new(),
             wanted,
+            hits: Vec::new(),
+            progress: watch::channel(String::new()),
             failures: Vec::new(),
         };
         talk.opening += 1;
@@ -147,7 +133,15 @@ impl Talk {
     /// The next outcome; waits for ever when nothing is under way. Cancel safe.
     pub(super) async fn outcome(&mut self) -> Outcome {
         loop {
-            match self.tasks.join_next().await {
+            let joined = tokio::select! {
+                // A transfer's progress comes before its end.
+                biased;
+                Ok(()) = self.progress.1.changed() => {
+                    return Outcome::Transfer(Transfer::Progress(self.progress.1.borrow().clone()));
+                }
+                joined = self.tasks.join_next() => joined,
+            };
+            match joined {
                 Some(Ok(outcome)) => return outcome,
                 // A task that panicked has said so.
                 Some(Err(_)) => {}
@@ -179,6 +173,7 @@ impl Talk {
     }
 
     fn failed(&mut self, why: String) {
+        let why = harmless(&why);
         self.model.aside(why.clone());
         self.failures.push(why);
     }
@@ -231,6 +226,13 @@ impl Talk {
             | Input::Top(_)
             | Input::Mute(_)
             | Input::Presence(_) => self.about_people(input),
+            Input::Search(text) => self.search(text),
+            Input::Jump(number) => self.jump(number),
+            Input::Upload(path) => self.upload(&path),
+            Input::Save(name) => self.save(&name),
+            Input::Report { reason, text } => self.report(reason, &text),
+            Input::Hooks(command) => self.hooks(command),
+            Input::Bell(is_on) => self.model.switch_bell(is_on),
             Input::History => self.older(),
             Input::Rooms => self.list_rooms(),
             Input::Switch(to) => match self.model.find(&to) {
@@ -261,19 +263,21 @@ impl Talk {
     }
 
     fn send(&mut self, content: MessageContent) {
-        self.here(|talk, id| {
-            let name = talk.client.new_message_id();
-            let mentions = talk.model.mentioned(&content.body);
-            let body = content.body.clone();
-            match talk.client.try_queue(id, name.clone(), MessageContent { mentions, ..content }) {
-                Ok(pending) => {
-                    let message_id = talk.model.sending(id, &name, &body);
-                    talk.sending += 1;
-                    talk.tasks.spawn(async move { Outcome::Sent(id, message_id, pending.await) });
-                }
-                Err(error) => talk.failed(format!("not sent: {error}")),
+        self.here(|talk, id| talk.send_to(id, content));
+    }
+
+    fn send_to(&mut self, id: ConversationId, content: MessageContent) {
+        let name = self.client.new_message_id();
+        let mentions = self.model.mentioned(&content.body);
+        let body = with_files(&content.body, &content.attachments);
+        match self.client.try_queue(id, name.clone(), MessageContent { mentions, ..content }) {
+            Ok(pending) => {
+                let message_id = self.model.sending(id, &name, &body);
+                self.sending += 1;
+                self.tasks.spawn(async move { Outcome::Sent(id, message_id, pending.await) });
             }
-        });
+            Err(error) => self.failed(format!("not sent: {error}")),
+        }
     }
 
     /// The user has text in the composer, or has none any more. Others are told while it is news.
@@ -344,6 +348,7 @@ impl Talk {
                 let is_room = conversation.kind != ConversationKind::User;
                 if message.sender != self.model.me.as_str() {
                     self.client.delivered(conversation, message.seq);
+                    self.model.ring_for(conversation, &message);
                 }
                 if is_room && self.model.message(conversation, &message, true) {
                     self.ask(
@@ -393,7 +398,9 @@ impl Talk {
                 self.slowed = true;
                 self.model.aside(SLOWED.into());
             }
-            Event::Error(error) => self.model.aside(format!("{}: {}", error.code, error.message)),
+            Event::Error(error) => {
+                self.model.aside(harmless(&format!("{}: {}", error.code, error.message)))
+            }
             Event::Closed { why } => {
                 self.failed(why);
                 return Flow::ShutOut;
@@ -416,83 +423,5 @@ impl Talk {
             }
         }
         Flow::On
-    }
-
-    fn note(&mut self, outcome: Outcome) {
-        match outcome {
-            Outcome::Inbox(inbox) => {
-                self.opening -= 1;
-                match inbox {
-                    Ok(entries) => self.listed(&entries),
-                    Err(error) => self.failed(format!("your inbox cannot be read: {error}")),
-                }
-                self.open_wanted();
-            }
-            Outcome::Opened(opened) => {
-                self.opening -= 1;
-                match opened {
-                    Ok(group) => {
-                        let n = self.model.upsert(&group);
-                        self.go(n);
-                    }
-                    Err(error) => {
-                        // What comes next is not meant for the room from before.
-                        self.model.current = None;
-                        self.failed(format!("the conversation cannot be opened: {error}"));
-                    }
-                }
-            }
-            Outcome::Named(Ok(group)) => {
-                self.model.upsert(&group);
-            }
-            Outcome::Joined(Ok(group)) => {
-                let n = self.model.upsert(&group);
-                let title = self.model.rooms[n].title.clone();
-                self.model.aside(format!("you are in {title} now: /switch {}", n + 1));
-            }
-            Outcome::Named(Err(_)) | Outcome::Joined(Err(_)) => {}
-            // Who came and who went is told by the event.
-            Outcome::Changed(Ok(group)) => drop(self.model.upsert(&group)),
-            Outcome::Changed(Err(error)) => {
-                self.failed(format!("the members were not changed: {error}"))
-            }
-            Outcome::Newest(id, Ok(page)) | Outcome::Older(id, Ok(page)) => {
-                for message in &page.messages {
-                    self.model.message(id, message, false);
-                }
-            }
-            Outcome::Newest(_, Err(error)) => {
-                self.model.aside(format!("what was said before cannot be read: {error}"));
-            }
-            Outcome::Older(_, Err(error)) => {
-                self.failed(format!("the history cannot be read: {error}"))
-            }
-            Outcome::Thread(Ok(page)) => self.model.thread(&page),
-            Outcome::Thread(Err(error)) => {
-                self.failed(format!("the thread cannot be read: {error}"));
-            }
-            Outcome::Read(id, Ok(receipts)) => self.model.receipts(id, &receipts),
-            // The ticks rise with what comes.
-            Outcome::Read(_, Err(_)) => {}
-            Outcome::Members(Ok(members)) => self.list_members(&members),
-            Outcome::Members(Err(error)) => {
-                self.failed(format!("the members cannot be read: {error}"))
-            }
-            Outcome::Set(Ok(())) => {}
-            Outcome::Set(Err(error)) => self.failed(format!("nothing was changed: {error}")),
-            // The event says that the user is out.
-            Outcome::Left(Ok(())) => {}
-            Outcome::Left(Err(error)) => self.failed(format!("you are still in it: {error}")),
-            Outcome::Invited(outcome) => self.invited(outcome),
-            Outcome::Told(Ok(told)) => self.model.aside(crate::text::harmless(&told)),
-            Outcome::Told(Err(error)) => self.failed(format!("that was not done: {error}")),
-            Outcome::Sent(id, message_id, outcome) => {
-                self.sending -= 1;
-                if let Err(error) = &outcome {
-                    self.failures.push(format!("not sent: {error}"));
-                }
-                self.model.sent(id, &message_id, outcome.as_ref().map_err(ToString::to_string));
-            }
-        }
     }
 }

@@ -7,6 +7,7 @@ use std::{panic, process};
 use crossterm::cursor::Show;
 use crossterm::event::{self, DisableBracketedPaste, EnableBracketedPaste, Event};
 use crossterm::execute;
+use crossterm::style::Print;
 use crossterm::terminal::{
     EnterAlternateScreen, LeaveAlternateScreen, disable_raw_mode, enable_raw_mode,
 };
@@ -35,6 +36,10 @@ impl Screen {
         enable_raw_mode()?;
         execute!(stdout(), EnterAlternateScreen, EnableBracketedPaste)?;
         Ok(screen)
+    }
+
+    pub(super) fn ring(&mut self) -> io::Result<()> {
+        execute!(self.0.backend_mut(), Print('\x07'))
     }
 }
 

@@ -54,6 +54,14 @@ impl Room {
         latest.find(|(_, shown)| shown.delivery.is_none()).map(|(seq, _)| *seq)
     }
 
+    /// The last message of somebody else with this text: its number, and it as a line.
+    pub(in super::super) fn reportable(&self, text: &str) -> Option<(u64, String)> {
+        let (seq, _) = self.messages.iter().rfind(|(_, shown)| {
+            shown.delivery.is_none() && !shown.amendments.is_deleted() && shown.body.contains(text)
+        })?;
+        Some((*seq, self.line(*seq)))
+    }
+
     /// The number of the message that began the thread of this one, or would begin it.
     pub(in super::super) fn thread_of(&self, seq: u64) -> u64 {
         self.messages.get(&seq).and_then(|shown| shown.thread).unwrap_or(seq)

@@ -8,8 +8,8 @@ use wire::client::event::{
     DeletedPayload, EditedPayload, MessagePayload, ReactionPayload, TypingPayload, TypingState,
 };
 
-use super::{Model, News};
-use crate::text::{harmless, harmless_lines};
+use super::{Model, News, with_files};
+use crate::text::harmless;
 
 /// Kinds of reactions shown of one message.
 const REACTIONS_SHOWN: usize = 8;
@@ -56,7 +56,8 @@ impl Amendments {
 impl Model {
     /// A message says something else.
     pub(in super::super) fn edited(&mut self, id: ConversationId, edit: &EditedPayload) {
-        let body = harmless_lines(&edit.content.body);
+        let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
+        let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
         let who = harmless(&edit.sender);
         self.amend(id, edit.seq, format!("{who} edited message {}: {body}", edit.seq), |shown| {
             shown.0.clone_from(&body);

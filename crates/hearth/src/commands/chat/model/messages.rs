@@ -3,13 +3,14 @@
 use std::collections::BTreeSet;
 
 use client::Ack;
+use wire::client::AttachmentPayload;
 use wire::client::event::MessagePayload;
 use wire::client::http::HistoryResponse;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId};
 
 use super::amendments::Amendments;
 use super::members::title_with;
-use super::{Model, News};
+use super::{Model, News, with_files};
 use crate::text::{harmless, harmless_lines};
 
 /// Messages kept of one room.
@@ -21,6 +22,7 @@ pub(in super::super) struct Shown {
     pub(in super::super) time: String,
     /// Its lines, harmless to a terminal.
     pub(in super::super) body: String,
+    pub(super) files: Vec<AttachmentPayload>,
     /// One's own.
     pub(in super::super) delivery: Option<Durability>,
     /// The message that began its thread.
@@ -75,7 +77,8 @@ impl Model {
             room.pending.iter().position(|pending| pending.message_id == message.message_id);
         let pending = pending.map(|at| room.pending.remove(at));
         let shown = Shown {
-            sender: harmless(&message.sender),
+            sender: sender_of(message),
+            files: message.content.attachments.clone(),
             time,
             body: body_of(message),
             delivery: mine.then_some(room.durability),
@@ -191,9 +194,15 @@ impl Model {
     }
 }
 
-fn body_of(message: &MessagePayload) -> String {
+/// A hook chooses its name freely, so the mark comes first.
+pub(super) fn sender_of(message: &MessagePayload) -> String {
+    let name = harmless(message.username.as_ref().unwrap_or(&message.sender));
+    if message.bot { format!("[bot] {name}") } else { name }
+}
+
+pub(super) fn body_of(message: &MessagePayload) -> String {
     match &message.body_kind {
         Some(kind) => format!("({} message)", harmless(kind)),
-        None => harmless_lines(&message.content.body),
+        None => with_files(&message.content.body, &message.content.attachments),
     }
 }

@@ -188,3 +188,17 @@ fn who_writes_is_shown_until_they_send_or_for_a_while() {
     let until = model.writing_until(now).unwrap();
     assert_eq!((model.writing(until), model.writing_until(until)), (None, None));
 }
+
+#[test]
+fn a_mention_rings_once_in_a_burst_and_never_in_a_muted_room() {
+    let mut model = model();
+    model.rooms[1].muted_until_ms = u64::MAX;
+    let said = [(1, "cid", 0), (2, "ann", 0), (1, "ann", 0), (1, "ann", 10), (1, "ann", 9_000)];
+    let rings = said.map(|(room, named, ts_ms)| {
+        let mut message = MessagePayload { ts_ms, ..message(1, "bob", "m", "hi") };
+        message.content.mentions.push(named.into());
+        model.ring_for(id(room), &message);
+        std::mem::take(&mut model.bell.is_due)
+    });
+    assert_eq!(rings, [false, false, true, false, true]);
+}

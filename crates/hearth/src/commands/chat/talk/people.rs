@@ -35,6 +35,7 @@ impl Talk {
             }),
             Input::Presence(choice) => {
                 self.client.set_presence(choice);
+                self.model.bell.is_dnd = choice == PresenceChoice::Dnd;
                 let seen = match choice {
                     PresenceChoice::Online => "there",
                     PresenceChoice::Away => "away",
@@ -45,6 +46,20 @@ impl Talk {
             }
             _ => {}
         }
+    }
+
+    pub(super) fn report(&mut self, reason: String, text: &str) {
+        self.here(|talk, id| {
+            let Some((seq, line)) = talk.model.room().and_then(|room| room.reportable(text)) else {
+                return talk.failed("no such message of somebody else is shown here".into());
+            };
+            talk.ask(move |http| async move {
+                let reported = http.report(id, seq, &reason, None).await;
+                Outcome::Told(
+                    reported.map(|_| format!("the moderators have your report of {line}")),
+                )
+            });
+        });
     }
 
     /// Asks for the presence of those whom the open room shows, and of nobody else.

@@ -1,0 +1,38 @@
+//! When the terminal rings: for a direct message or a mention, unless the user wants quiet.
+
+use wire::client::event::MessagePayload;
+use wire::{ConversationId, ConversationKind};
+
+use super::Model;
+
+/// A burst of messages rings once.
+const INTERVAL_MS: u64 = 5_000;
+
+#[derive(Default)]
+pub(in super::super) struct Bell {
+    /// The screen rings, and resets it.
+    pub(in super::super) is_due: bool,
+    pub(in super::super) is_dnd: bool,
+    is_off: bool,
+    quiet_until_ms: u64,
+}
+
+impl Model {
+    pub(in super::super) fn switch_bell(&mut self, is_on: bool) {
+        self.bell.is_off = !is_on;
+        self.aside(format!("the bell is {}", if is_on { "on" } else { "off" }));
+    }
+
+    /// Takes a live message of somebody else.
+    pub(in super::super) fn ring_for(&mut self, id: ConversationId, message: &MessagePayload) {
+        let is_meant = id.kind == ConversationKind::Direct
+            || message.content.mentions.iter().any(|user| user == self.me.as_str());
+        let muted_until_ms = self.room_mut(id).map_or(0, |room| room.muted_until_ms);
+        let bell = &mut self.bell;
+        let is_quiet = message.ts_ms < muted_until_ms.max(bell.quiet_until_ms);
+        if is_meant && !is_quiet && !bell.is_off && !bell.is_dnd {
+            bell.is_due = true;
+            bell.quiet_until_ms = message.ts_ms.saturating_add(INTERVAL_MS);
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! Search, and the jump to a hit. Both count as openings: the next line may depend on them.
+
+use client::HttpError;
+use client::http::{Search, SearchPage};
+use wire::ConversationId;
+use wire::client::event::MessagePayload;
+
+use super::{Outcome, PAGE, Talk};
+
+/// They fit a small screen.
+const HITS_MAX: u16 = 10;
+/// Messages on each side of a hit.
+const AROUND: u16 = 4;
+
+/// A hit among its neighbours.
+pub(in super::super) struct Context {
+    place: (ConversationId, u64),
+    around: Vec<MessagePayload>,
+    /// They are shown first. Coming later, they would push the hit off the screen.
+    newest: Vec<MessagePayload>,
+}
+
+impl Talk {
+    pub(super) fn search(&mut self, text: String) {
+        self.opening += 1;
+        self.hits.clear();
+        let search = Search { text, limit: Some(HITS_MAX), ..Search::default() };
+        self.ask(|http| async move { Outcome::Found(http.search(&search).await) });
+    }
+
+    pub(super) fn found(&mut self, page: Result<SearchPage, HttpError>) {
+        self.opening -= 1;
+        match page {
+            Ok(page) => {
+                self.hits = page.hits.iter().map(|hit| (hit.conversation_id, hit.seq)).collect();
+                self.model.hits(&page);
+            }
+            Err(error) => self.failed(format!("the search failed: {error}")),
+        }
+    }
+
+    pub(super) fn jump(&mut self, number: usize) {
+        let hit = number.checked_sub(1).and_then(|index| self.hits.get(index));
+        let found = hit.and_then(|&(id, seq)| Some((self.model.find(&id.to_string())?, id, seq)));
+        let Some((room, id, seq)) = found else {
+            return self.failed(format!("there is no hit {number}; /search WORDS lists them"));
+        };
+        self.go(room);
+        self.opening += 1;
+        self.ask(move |http| async move {
+            let after = seq.saturating_sub(u64::from(AROUND) + 1);
+            let around = http.history(id, None, Some(after), 2 * AROUND + 1);
+            let pages = tokio::try_join!(around, http.history(id, None, None, PAGE));
+            Outcome::Jumped(pages.map(|(around, newest)| Context {
+                place: (id, seq),
+                around: around.messages,
+                newest: newest.messages,
+            }))
+        });
+    }
+
+    pub(super) fn jumped(&mut self, context: Result<Context, HttpError>) {
+        self.opening -= 1;
+        match context {
+            Ok(Context { place: (id, seq), around, newest }) => {
+                for message in &newest {
+                    self.model.message(id, message, false);
+                }
+                self.model.around(seq, &around);
+            }
+            Err(error) => self.failed(format!("the history cannot be read: {error}")),
+        }
+    }
+}
