@@ -155,7 +155,7 @@ async fn a_pinned_tenant_is_indexed_in_its_zone_alone(mesh: &Mesh) {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_namesake_of_another_tenant_in_the_same_index_finds_nothing() {
     let world = tempfile::NamedTempFile::new().unwrap();
-    let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\n";
+    let rival = "\n[[tenant]]\nname = 'rival'\nzone = 'global'\ndurability = 'region'\n";
     fs::write(world.path(), hearth_stories::mesh::load_world("three-regions") + rival).unwrap();
     let mesh = Mesh::up_with(&["--world", world.path().to_str().unwrap()]);
     let [ann, rival] = ["demo", "rival"].map(|tenant| User::at(&mesh, EU, tenant, "ann"));
