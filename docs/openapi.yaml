@@ -2536,6 +2536,8 @@ components:
         hits: { type: array, items: { $ref: "#/components/schemas/SearchHit" } }
         next: { type: [string, "null"], description: The cursor of the next page; null on the last. }
         complete: { type: boolean, description: False when hits may be missing. }
+      examples:
+        - { hits: [], next: null, complete: true }
     SearchHit:
       type: object
       required: [conversation_id, seq, sender, ts_ms, snippet, highlights]
@@ -2549,6 +2551,8 @@ components:
           type: array
           description: Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap.
           items: { type: array, items: { type: integer, minimum: 0 }, minItems: 2, maxItems: 2 }
+      examples:
+        - { conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 42, sender: bob, ts_ms: 1767225600123, snippet: Fog from the west, highlights: [[0, 3]] }
     # media
     AttachmentPayload:
       type: object
