@@ -66,6 +66,13 @@ pub(crate) async fn delete(site: &Site, outgoing: &Outgoing, call: Call) -> Resu
     was_listed.then(Reply::empty).ok_or_else(|| not_found("bot"))
 }
 
+/// Answers an edge that asks about the bot in the path. No route leads here.
+pub(crate) async fn confirm(site: &Site, call: Call) -> Result<Reply, Refusal> {
+    let user = UserId::new(call.path(0)?).map_err(|_| not_found("bot"))?;
+    let bot = Actor { tenant: call.head.tenant, user, device: None };
+    check(site, &bot).await.map(|()| Reply::empty())
+}
+
 /// `unauthenticated` for a bot that was deleted.
 pub(crate) async fn check(site: &Site, actor: &Actor) -> Result<(), Refusal> {
     if actor.user.is_bot() && !is_listed(site, &actor.tenant, &actor.user).await? {

@@ -84,7 +84,7 @@ impl Handler for Hooks {
             "create_bot" => bots::create(&self.site, call).await,
             "bots" => bots::list(&self.site, call).await,
             "delete_bot" => bots::delete(&self.site, &self.outgoing, call).await,
-            "check_bot" => bots::check(&self.site, &call.actor()?).await.map(|()| Reply::empty()),
+            "check_bot" => bots::confirm(&self.site, call).await,
             _ => Err(call.unknown()),
         }
     }

@@ -22,6 +22,10 @@ pub struct Config {
     pub quota_bytes: Option<u64>,
     /// Bytes, by tenant.
     pub quotas: BTreeMap<TenantId, u64>,
+    /// Files that one user may announce at one node in a day (UTC).
+    pub user_files_per_day: u32,
+    /// The same for their bytes.
+    pub user_bytes_per_day: u64,
     /// How long a signed URL is valid.
     pub url_ttl_s: u32,
     /// How long a file stays that no message and no avatar uses.
@@ -44,6 +48,8 @@ impl Default for Config {
             denied_types: Vec::new(),
             quota_bytes: None,
             quotas: BTreeMap::new(),
+            user_files_per_day: 5_000,
+            user_bytes_per_day: 20 << 30,
             url_ttl_s: 300,
             orphan_ttl_s: 24 * 60 * 60,
             sweep_interval_s: 300,

@@ -4,7 +4,7 @@ use std::fmt;
 
 use wire::RegionId;
 
-const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+pub(crate) const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 
 /// 16 bits of region, 16 of the day since 1970, and 96 random ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]

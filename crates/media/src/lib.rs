@@ -7,6 +7,7 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access;
+mod allowance;
 mod api;
 mod config;
 mod consumer;

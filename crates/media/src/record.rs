@@ -19,6 +19,9 @@ const PARTS_MAX: u64 = 256;
 pub(crate) const WHOLE: u64 = 0;
 /// Messages and groups that use one file. A reader may cost a query for each.
 const REFERENCES_MAX: usize = 200;
+/// Of these, sends that may have failed. One more replaces the oldest. If that one was committed, the
+/// consumer adds it again, and the newer ones keep the file until then.
+const PENDING_MAX: usize = 32;
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub(crate) struct Record {
@@ -151,6 +154,9 @@ impl Record {
             }
             return Ok(());
         }
+        if matches!(new, Reference::Pending { .. }) {
+            self.make_room_for_pending();
+        }
         if self.references.len() >= REFERENCES_MAX && !self.references.contains_key(name) {
             let message =
                 format!("a file is posted at most {REFERENCES_MAX} times; upload it again");
@@ -158,6 +164,17 @@ impl Record {
         }
         self.references.insert(name.to_owned(), new);
         Ok(())
+    }
+
+    fn make_room_for_pending(&mut self) {
+        let pending = self.references.iter().filter_map(|(name, reference)| {
+            let Reference::Pending { at_ms, .. } = reference else { return None };
+            Some((*at_ms, name.clone()))
+        });
+        let pending: Vec<_> = pending.collect();
+        if let Some((_, oldest)) = pending.iter().min().filter(|_| pending.len() >= PENDING_MAX) {
+            self.references.remove(oldest);
+        }
     }
 
     /// Whether a committed message carries it.
@@ -252,5 +269,16 @@ mod tests {
         assert!(record.is_orphan(0));
         record.refer("m", pending(0, 0)).unwrap();
         assert!(!record.is_orphan(u64::MAX));
+    }
+
+    #[test]
+    fn failed_sends_do_not_use_up_the_references() {
+        let mut record = record(1, None);
+        record.refer("m", Reference::Posted { conversation: conversation(), seq: 5 }).unwrap();
+        for n in 0..300 {
+            record.refer(&n.to_string(), pending(5, n)).unwrap();
+        }
+        assert_eq!(record.references.len(), PENDING_MAX + 1);
+        assert!(record.is_posted() && record.references.contains_key("268"));
     }
 }

@@ -3,11 +3,13 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex};
 
+use service::slots::Slots;
 use service::{Site, Table};
 use tokio::sync::{OnceCell, Semaphore};
 use wire::command::Refusal;
 use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 
+use crate::allowance::Allowances;
 use crate::config::Config;
 use crate::id::MediaId;
 use crate::record::Record;
@@ -29,18 +31,26 @@ pub(crate) struct Shared {
     pub(crate) images: Arc<Semaphore>,
 }
 
-/// The checks of one tenant on this node.
+/// The checks and transfers of one tenant on this node.
 pub(crate) struct Lane {
     pub(crate) running: Semaphore,
     /// Running or waiting.
     pub(crate) queued: Mutex<HashSet<MediaId>>,
+    /// By the holder of the ticket.
+    pub(crate) transfers: Slots,
+    pub(crate) allowances: Mutex<Allowances>,
 }
 
 impl Shared {
     pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
         config.check(&site.world)?;
         let buckets = bucket::open_all(&site, &config.buckets)?;
-        let lane = || Lane { running: Semaphore::new(CHECKS_PER_TENANT), queued: Mutex::default() };
+        let lane = || Lane {
+            running: Semaphore::new(CHECKS_PER_TENANT),
+            queued: Mutex::default(),
+            transfers: Slots::default(),
+            allowances: Mutex::default(),
+        };
         let lanes = site.world.tenants.iter().map(|it| (it.id.clone(), Arc::new(lane()))).collect();
         let images = Arc::new(Semaphore::new(IMAGES_MAX));
         Ok(Self { site, config, buckets, folder: OnceCell::new(), lanes, images })

@@ -1,7 +1,8 @@
 //! The signed part of a URL under `/v1/blobs`: one action on one file, until one time.
 
 use data_encoding::BASE64URL_NOPAD;
-use ring::hmac;
+use ring::{digest, hmac};
+use wire::UserId;
 
 use crate::id::MediaId;
 
@@ -24,10 +25,18 @@ pub(crate) struct Ticket {
     pub(crate) id: MediaId,
     pub(crate) action: Action,
     pub(crate) expires_at_ms: u64,
+    /// See [`holder`].
+    pub(crate) holder: u32,
+}
+
+/// Stands for the user who asked for a ticket, so that their transfers can be counted.
+pub(crate) fn holder(user: &UserId) -> u32 {
+    let hash = digest::digest(&digest::SHA256, user.as_str().as_bytes());
+    u32::from_be_bytes(*hash.as_ref().first_chunk().expect("it has 32 bytes"))
 }
 
 impl Ticket {
-    /// `ID-ACTION-EXPIRY-SIGNATURE`
+    /// `ID-ACTION-EXPIRY-HOLDER-SIGNATURE`
     pub(crate) fn sign(&self, key: &str) -> String {
         let claims = self.claims();
         let signature = hmac::sign(&hmac_key(key), claims.as_bytes());
@@ -36,7 +45,7 @@ impl Ticket {
 
     /// The claims and the signature, which is not verified yet.
     pub(crate) fn parse(text: &str) -> Option<(Self, Vec<u8>)> {
-        let mut fields = text.splitn(4, '-');
+        let mut fields = text.splitn(5, '-');
         let id = MediaId::parse(fields.next()?)?;
         let action = match fields.next()? {
             "full" => Action::Read(Variant::Full),
@@ -44,8 +53,9 @@ impl Ticket {
             part => Action::Write(part.parse().ok()?),
         };
         let expires_at_ms = fields.next()?.parse().ok()?;
+        let holder = fields.next()?.parse().ok()?;
         let signature = BASE64URL_NOPAD.decode(fields.next()?.as_bytes()).ok()?;
-        Some((Self { id, action, expires_at_ms }, signature))
+        Some((Self { id, action, expires_at_ms, holder }, signature))
     }
 
     pub(crate) fn is_valid(&self, signature: &[u8], key: &str, now_ms: u64) -> bool {
@@ -59,7 +69,7 @@ impl Ticket {
             Action::Read(Variant::Full) => "full".into(),
             Action::Read(Variant::Thumbnail) => "thumbnail".into(),
         };
-        format!("{}-{action}-{}", self.id, self.expires_at_ms)
+        format!("{}-{action}-{}-{}", self.id, self.expires_at_ms, self.holder)
     }
 }
 
@@ -74,14 +84,17 @@ mod tests {
     #[test]
     fn a_ticket_binds_file_action_time_and_key() {
         let id = MediaId::new(wire::RegionId(1), 0, 0);
-        let text = Ticket { id, action: Action::Write(7), expires_at_ms: 500 }.sign("key");
+        let text =
+            Ticket { id, action: Action::Write(7), expires_at_ms: 500, holder: 3 }.sign("key");
         let passes = |text: &str, key, now_ms| {
             let (ticket, signature) = Ticket::parse(text).unwrap();
             ticket.is_valid(&signature, key, now_ms)
         };
         assert!(passes(&text, "key", 499));
         assert!(!passes(&text, "key", 500) && !passes(&text, "other", 0));
-        for (from, to) in [("-7-", "-8-"), ("-7-", "-full-"), ("-500-", "-501-"), ("0-7", "1-7")] {
+        for (from, to) in
+            [("-7-", "-8-"), ("-7-", "-full-"), ("-500-", "-501-"), ("0-7", "1-7"), ("-3-", "-4-")]
+        {
             assert!(!passes(&text.replacen(from, to, 1), "key", 0), "{to}");
         }
     }

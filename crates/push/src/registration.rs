@@ -26,7 +26,7 @@ pub(crate) struct Registration {
 
 /// It has no `Debug`: an address is a secret, and must not reach a log.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(tag = "provider", rename_all = "lowercase")]
+#[serde(tag = "provider", rename_all = "lowercase", deny_unknown_fields)]
 pub(crate) enum Address {
     Fcm { token: String },
     Apns { token: String, topic: String, environment: Environment },
@@ -224,5 +224,17 @@ mod tests {
         devices.register("again".parse().unwrap(), device("t19", 20));
         let has = |name: &str| devices.0.contains_key(&DeviceId::new(name).unwrap());
         assert_eq!(["d3", "d4", "d19", "again"].map(has), [false, true, false, true]);
+    }
+
+    #[test]
+    fn an_unknown_field_is_refused_except_in_a_browsers_subscription() {
+        let subscription =
+            json!({"endpoint": "e", "expirationTime": null, "keys": {"p256dh": "", "auth": ""}});
+        let mut body =
+            json!({"provider": "webpush", "subscription": subscription, "preview": "none"});
+        let stored = json!(from_value::<Registration>(body.clone()).unwrap());
+        assert!(from_value::<Registration>(stored).is_ok());
+        body["previews"] = json!("none");
+        assert!(from_value::<Registration>(body).is_err());
     }
 }

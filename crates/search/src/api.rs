@@ -108,6 +108,7 @@ impl Api {
 }
 
 #[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
 struct Parameters {
     q: String,
     conversation_id: Option<String>,

@@ -37,7 +37,20 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
         let asked = Instant::now();
-        self.get_if(key, |loaded| asked.duration_since(loaded) < self.ttl, load).await
+        self.get_if(key, |loaded, _| asked.duration_since(loaded) < self.ttl, load).await
+    }
+
+    /// As [`Cache::get`], but it also replaces a value that does not match.
+    pub async fn get_matching(
+        &self,
+        key: K,
+        matches: impl Fn(&V) -> bool,
+        load: impl Future<Output = Result<V, Refusal>>,
+    ) -> Result<V, Refusal> {
+        let asked = Instant::now();
+        let is_fresh =
+            |loaded, value: &V| asked.duration_since(loaded) < self.ttl && matches(value);
+        self.get_if(key, is_fresh, load).await
     }
 
     /// A value whose load began at `since` or later. Cancel safe.
@@ -51,7 +64,7 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
         let since = since.into();
-        self.get_if(key, |loaded| loaded >= since, load).await
+        self.get_if(key, |loaded, _| loaded >= since, load).await
     }
 
     pub fn forget(&self, key: &K) {
@@ -61,12 +74,13 @@ impl<K: Hash + Eq, V: Clone> Cache<K, V> {
     async fn get_if(
         &self,
         key: K,
-        is_fresh: impl Fn(Instant) -> bool,
+        is_fresh: impl Fn(Instant, &V) -> bool,
         load: impl Future<Output = Result<V, Refusal>>,
     ) -> Result<V, Refusal> {
         let entry = self.entries().get_or_insert(key, Arc::default).clone();
         let mut entry = entry.lock().await;
-        if let Some((_, value)) = entry.as_ref().filter(|(loaded, _)| is_fresh(*loaded)) {
+        if let Some((_, value)) = entry.as_ref().filter(|(loaded, value)| is_fresh(*loaded, value))
+        {
             return Ok(value.clone());
         }
         let began = Instant::now();

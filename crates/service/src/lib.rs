@@ -11,6 +11,7 @@
 //! | [`suspensions`] | the users whom no edge admits |
 //! | [`call`] | the requests that edges pass on to it |
 //! | [`server`] | accepts these, within the zone rule and fair bounds |
+//! | [`slots`] | counts open work for such bounds |
 //! | [`egress`] | its only way out over HTTP |
 //! | `worker` | runs its consumers outside the cores, shard by shard under a lease |
 
@@ -24,6 +25,7 @@ pub mod journal;
 mod owners;
 pub mod server;
 pub mod site;
+pub mod slots;
 pub mod suspensions;
 pub mod table;
 mod worker;
@@ -36,7 +38,7 @@ pub use core_region::{
     Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow,
 };
 pub use egress::{Chosen, Egress, EgressError, retry_after};
-pub use shard_client::calls::{Body, body};
+pub use shard_client::calls::{Body, CHUNK_BYTES, body};
 pub use site::{Site, SiteOptions};
 pub use table::Table;
 pub use worker::Worker;

@@ -3,7 +3,7 @@
 
 use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use bytes::BytesMut;
 use futures_util::FutureExt as _;
@@ -18,10 +18,13 @@ use wire::{ErrorCode, NodeId, NodeRole, RegionId};
 
 use crate::call::{Call, Handler, Reply};
 use crate::site::Site;
+use crate::slots::{Permit, Slots};
 
-/// Open calls of a node, of a tenant, and of a user. Calls without a user count by their operation.
-/// Full: `overloaded`.
+/// Open calls with a user: of a node, of a tenant, and of that user. Full: `overloaded`.
 const OPEN_MAX: [usize; 3] = [512, 256, 64];
+/// Open calls of one operation without a user: of a node, and of a tenant. They count apart. So
+/// strangers cannot crowd out users, and neither can crowd out an edge's poll of suspensions.
+const OPERATION_OPEN_MAX: [usize; 2] = [128, 64];
 
 /// The body of a call reads it first, then the reply.
 type Receiver = Arc<tokio::sync::Mutex<mesh::Receiver>>;
@@ -29,12 +32,12 @@ type Receiver = Arc<tokio::sync::Mutex<mesh::Receiver>>;
 struct Server {
     site: Site,
     handlers: HashMap<&'static str, Arc<dyn Handler>>,
-    open: Mutex<HashMap<String, usize>>,
+    open: Slots,
 }
 
 /// Answers calls until the site's tasks stop.
 pub fn start(site: &Site, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
-    let server = Arc::new(Server { site: site.clone(), handlers, open: Mutex::default() });
+    let server = Arc::new(Server { site: site.clone(), handlers, open: Slots::default() });
     site.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.site.mesh.accept_call().await {
             server.site.tasks.spawn_until_stop("call", server.clone().serve(channel));
@@ -64,7 +67,7 @@ impl Server {
         let handler = self.handlers.get(head.service.as_str());
         let handler =
             handler.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such service"))?;
-        let _permit = self.admit(&head)?;
+        let _permits = admit(&self.open, &head)?;
         let mut body = body(receiver.clone());
         // A user's body is small. Unread, it would fill the window of a link that messages share.
         if head.caller.is_some() {
@@ -76,38 +79,18 @@ impl Server {
             reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service has failed"))?;
         send_reply(reply?, sender, receiver).await
     }
-
-    fn admit(&self, head: &CallHead) -> Result<Permit<'_>, Refusal> {
-        let caller = match &head.caller {
-            Some(caller) => format!("{}/user/{}", head.tenant, caller.actor.user),
-            None => format!("{}/{}/{}", head.tenant, head.service, head.operation),
-        };
-        let keys = [String::new(), head.tenant.to_string(), caller];
-        let mut open = self.open.lock().unwrap_or_else(PoisonError::into_inner);
-        if keys.iter().zip(OPEN_MAX).any(|(key, max)| open.get(key) >= Some(&max)) {
-            return Err(Refusal::new(ErrorCode::Overloaded, "too many requests at once"));
-        }
-        for key in &keys {
-            *open.entry(key.clone()).or_default() += 1;
-        }
-        Ok(Permit { server: self, keys })
-    }
 }
 
-struct Permit<'a> {
-    server: &'a Server,
-    keys: [String; 3],
-}
-
-impl Drop for Permit<'_> {
-    fn drop(&mut self) {
-        let mut open = self.server.open.lock().unwrap_or_else(PoisonError::into_inner);
-        for key in &self.keys {
-            if let Some((key, count @ 2..)) = open.remove_entry(key) {
-                open.insert(key, count - 1);
-            }
-        }
-    }
+fn admit(open: &Slots, head: &CallHead) -> Result<Vec<Permit>, Refusal> {
+    let CallHead { tenant, service, operation, .. } = head;
+    let take = |(key, max)| open.take(key, max);
+    let Some(caller) = &head.caller else {
+        let keys = [format!("{service}/{operation}"), format!("{service}/{operation}/{tenant}")];
+        return keys.into_iter().zip(OPERATION_OPEN_MAX).map(take).collect();
+    };
+    let user = &caller.actor.user;
+    let keys = [String::new(), format!("tenant/{tenant}"), format!("user/{tenant}/{user}")];
+    keys.into_iter().zip(OPEN_MAX).map(take).collect()
 }
 
 fn check_zone(
@@ -176,5 +159,25 @@ mod tests {
         };
         assert!(takes(1, "r1/edge/1") && takes(1, "r1/core/2"));
         assert!(!takes(2, "r1/edge/1") && !takes(1, "r2/edge/1") && !takes(1, "r2/core/1"));
+    }
+
+    #[test]
+    fn strangers_leave_room_for_users_and_both_for_the_poll_of_suspensions() {
+        let open = Slots::default();
+        let head = |operation, tenant: usize| {
+            CallHead::new("any", operation, TenantId::new(format!("t{tenant}")).unwrap())
+        };
+        let fill = |head: CallHead| Vec::from_iter(std::iter::from_fn(|| admit(&open, &head).ok()));
+        let of_user = |tenant| {
+            let caller =
+                wire::service::Caller { actor: shard_client::system_actor(), roles: Vec::new() };
+            CallHead { caller: Some(caller), ..head("test", tenant) }
+        };
+        let _strangers: Vec<_> = (0..9).map(|tenant| fill(head("post", tenant))).collect();
+        let users: Vec<_> = (0..9).flat_map(|tenant| fill(of_user(tenant))).collect();
+        assert_eq!(users.len(), 512);
+        assert!(admit(&open, &head("poll_suspensions", 0)).is_ok());
+        drop(users);
+        assert_eq!(fill(of_user(0)).len(), 64);
     }
 }

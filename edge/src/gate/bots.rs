@@ -14,7 +14,7 @@ use tokio::time::{Instant, sleep, timeout};
 use topology::World;
 use wire::client::close;
 use wire::command::{Actor, Refusal};
-use wire::service::{CallHead, Caller};
+use wire::service::CallHead;
 use wire::{ErrorCode, TenantId, UserId};
 
 use crate::session::outbox::Close;
@@ -82,8 +82,9 @@ impl Bots {
 
     /// None: the service does not answer.
     async fn exists(&self, bot: &Actor) -> Option<bool> {
-        let caller = Some(Caller { actor: bot.clone(), roles: Vec::new() });
-        let head = CallHead { caller, ..CallHead::new("hooks", "check_bot", bot.tenant.clone()) };
+        // Not as the bot: it could fill its own slots at the service, and live on the grace.
+        let path = vec![bot.user.to_string()];
+        let head = CallHead { path, ..CallHead::new("hooks", "check_bot", bot.tenant.clone()) };
         let call = Box::pin(calls::call(&self.world, &self.mesh, head, calls::body(Bytes::new())));
         match timeout(CHECK_TIMEOUT, call).await.ok()? {
             Ok(_) => Some(true),

@@ -82,7 +82,8 @@ impl Active {
 pub(super) struct Subscriptions {
     site: Site,
     revisions: Cache<TenantId, Option<u64>>,
-    copies: Cache<(TenantId, u64), Arc<Active>>,
+    /// Each with its revision. One for a tenant: any user can cause new revisions.
+    copies: Cache<TenantId, (u64, Arc<Active>)>,
 }
 
 impl Subscriptions {
@@ -105,7 +106,9 @@ impl Subscriptions {
         else {
             return Ok(None);
         };
-        self.copies.get((tenant.clone(), revision), Box::pin(self.load(tenant))).await.map(Some)
+        let load = Box::pin(async { Ok((revision, self.load(tenant).await?)) });
+        let copy = self.copies.get_matching(tenant.clone(), |(of, _)| *of == revision, load);
+        Ok(Some(copy.await?.1))
     }
 
     async fn load(&self, tenant: &TenantId) -> Result<Arc<Active>, Refusal> {

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
 use runtime::clock::unix_ms;
+use service::slots::Permit;
 use service::{Body, Call, Reply};
 use wire::ErrorCode;
 use wire::command::Refusal;
@@ -17,10 +18,15 @@ use crate::shared::{File, Shared, not_found};
 use crate::storage::{self, failed};
 use crate::ticket::{Action, Ticket, Variant};
 
+/// Of one user at one node. Full: `overloaded`. A client decides how long a transfer lasts, so one
+/// user must not get all of the tenant's calls.
+const TRANSFERS_MAX: usize = 24;
+
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
-    let (file, record, action) = admit(shared, &call.head).await?;
-    let Action::Write(part) = action else { return Err(invalid()) };
+    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let Action::Write(part) = ticket.action else { return Err(invalid()) };
     check_open(&record)?;
+    let _permit = begin_transfer(&file, ticket)?;
     let mut body = exactly(call.body, record.part_bytes(part).ok_or_else(invalid)?);
     let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
     writer.put_stream(&mut body).await?;
@@ -29,8 +35,8 @@ pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
 
 pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let range = call.header("range").and_then(parse_range);
-    let (file, record, action) = admit(shared, &call.head).await?;
-    let Action::Read(variant) = action else { return Err(invalid()) };
+    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let Action::Read(variant) = ticket.action else { return Err(invalid()) };
     let content = record.content().ok_or_else(not_found)?;
     let (objects, key) =
         (&file.storage().await?.objects, file.keys.object(&content.attempt, variant));
@@ -46,8 +52,16 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
         let reply = Reply::stream(416, stream::empty().boxed());
         return Ok(reply.header("content-range", format!("bytes */{size}")));
     }
+    // A single chunk waits for no client, and a page loads many thumbnails at once.
+    let is_long = wanted.end - wanted.start > service::CHUNK_BYTES as u64;
+    let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
     let options = GetOptions { range: Some(wanted.clone().into()), ..GetOptions::default() };
     let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
+    let body = body
+        .inspect(move |_| {
+            let _held = &permit;
+        })
+        .boxed();
     let reply = match range {
         Some(_) => Reply::stream(206, body)
             .header("content-range", format!("bytes {}-{}/{size}", wanted.start, wanted.end - 1)),
@@ -64,7 +78,7 @@ pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refus
         .header("content-security-policy", "default-src 'none'; sandbox"))
 }
 
-async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, Action), Refusal> {
+async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, Ticket), Refusal> {
     let text = head.path.first().and_then(|locator| Some(locate(locator)?.2));
     let (ticket, signature) = text.and_then(Ticket::parse).ok_or_else(invalid)?;
     let file = shared.file(&head.tenant, &ticket.id.to_string())?;
@@ -72,7 +86,11 @@ async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, A
     if !ticket.is_valid(&signature, &record.key, unix_ms()) {
         return Err(invalid());
     }
-    Ok((file, record, ticket.action))
+    Ok((file, record, ticket))
+}
+
+fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit, Refusal> {
+    file.lane.transfers.take(ticket.holder.to_string(), TRANSFERS_MAX)
 }
 
 fn invalid() -> Refusal {

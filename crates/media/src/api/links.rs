@@ -15,7 +15,7 @@ use crate::inspect::OPAQUE;
 use crate::record::{Record, State, WHOLE};
 use crate::shared::{File, not_found};
 use crate::storage::{Backend, failed};
-use crate::ticket::{Action, Ticket, Variant};
+use crate::ticket::{Action, Ticket, Variant, holder};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -30,6 +30,7 @@ pub(super) struct Links<'a> {
     /// The bucket that the client talks to. None: it talks to the edge.
     direct: Option<&'a Backend>,
     edge_url: String,
+    holder: u32,
     expires_at_ms: u64,
 }
 
@@ -40,6 +41,7 @@ impl<'a> Links<'a> {
             file,
             direct: file.bucket().filter(|_| !proxy).map(|bucket| &bucket.backend),
             edge_url: call.head.public_url.trim_end_matches('/').to_owned(),
+            holder: holder(&call.actor()?.user),
             expires_at_ms: unix_ms() + u64::from(file.shared.config.url_ttl_s) * 1000,
         })
     }
@@ -105,7 +107,8 @@ impl<'a> Links<'a> {
     async fn url(&self, record: &Record, action: Action) -> Result<String, Refusal> {
         let File { shared, tenant, zone, id, keys, .. } = self.file;
         let Some(Backend::Bucket { signer, .. }) = self.direct else {
-            let ticket = Ticket { id: *id, action, expires_at_ms: self.expires_at_ms };
+            let ticket =
+                Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
             let ticket = locator(tenant, self.file.folder_region(), &ticket.sign(&record.key));
             return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
         };

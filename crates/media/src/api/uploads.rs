@@ -1,7 +1,7 @@
 //! An upload: announced, perhaps resumed, completed. Only its owner sees it.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, PoisonError};
 use std::time::Duration;
 
 use runtime::clock::unix_ms;
@@ -33,7 +33,10 @@ pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply
     check_declared(&declared, bytes_max)?;
     let record = Record::new(owner, declared, random_hex(), unix_ms());
     let response = links.upload(&record, &BTreeMap::new()).await?;
-    announce(&file, &record).await?;
+    let allowances = || file.lane.allowances.lock().unwrap_or_else(PoisonError::into_inner);
+    let (owner, bytes) = (&record.owner, record.declared.bytes);
+    allowances().take(owner, bytes, &shared.config, unix_ms())?;
+    announce(&file, &record).await.inspect_err(|_| allowances().refund(owner, bytes))?;
     Ok(Reply::json(201, &response))
 }
 

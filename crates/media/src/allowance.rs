@@ -1,0 +1,67 @@
+//! What each user of a tenant has announced at this node today. Pure.
+//!
+//! An announcement takes quota and a table's key before any byte arrives. Without this limit one user
+//! could use up both for the whole tenant.
+
+use std::collections::HashMap;
+
+use wire::command::Refusal;
+use wire::{ErrorCode, UserId};
+
+use crate::config::Config;
+use crate::id::DAY_MS;
+
+#[derive(Default)]
+pub(crate) struct Allowances {
+    day: u64,
+    /// Files and bytes. Each new day empties it.
+    used: HashMap<UserId, (u32, u64)>,
+}
+
+impl Allowances {
+    /// Counts one file, or answers `quota_exceeded`.
+    pub(crate) fn take(
+        &mut self,
+        user: &UserId,
+        bytes: u64,
+        config: &Config,
+        now_ms: u64,
+    ) -> Result<(), Refusal> {
+        if now_ms / DAY_MS != self.day {
+            *self = Self { day: now_ms / DAY_MS, used: HashMap::new() };
+        }
+        let (files_max, bytes_max) = (config.user_files_per_day, config.user_bytes_per_day);
+        let (files, used) = self.used.entry(user.clone()).or_default();
+        if *files >= files_max || bytes > bytes_max.saturating_sub(*used) {
+            let message = format!("a user uploads {files_max} files and {bytes_max} bytes a day");
+            return Err(Refusal::new(ErrorCode::QuotaExceeded, message));
+        }
+        (*files, *used) = (*files + 1, *used + bytes);
+        Ok(())
+    }
+
+    /// For an announcement that failed.
+    pub(crate) fn refund(&mut self, user: &UserId, bytes: u64) {
+        if let Some((files, used)) = self.used.get_mut(user) {
+            (*files, *used) = (files.saturating_sub(1), used.saturating_sub(bytes));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn files_and_bytes_count_by_user_and_day() {
+        let config = Config { user_files_per_day: 2, user_bytes_per_day: 10, ..Config::default() };
+        let [ann, eve] = ["ann", "eve"].map(|name| UserId::new(name).unwrap());
+        let mut all = Allowances::default();
+        let taken = [8, 3, 1, 1].map(|bytes| all.take(&eve, bytes, &config, 0).is_ok());
+        assert_eq!(taken, [true, false, true, false]);
+        all.take(&ann, 10, &config, 0).unwrap();
+        all.refund(&ann, 10);
+        all.take(&ann, 10, &config, 0).unwrap();
+        all.take(&eve, 10, &config, DAY_MS).unwrap();
+    }
+}
