@@ -37,7 +37,7 @@ impl User {
         let body = if body.is_null() { String::new() } else { body.to_string() };
         eventually(path, || async {
             let answer = http::request(method, &self.edge, path, Some(&self.token), body.clone());
-            answer.await.ok().filter(|answer| answer.status != 503)
+            answer.await.ok().filter(|answer| ![429, 503].contains(&answer.status))
         })
         .await
     }
@@ -63,7 +63,7 @@ impl User {
         self.must("POST", "/v1/messages", message).await;
     }
 
-    /// The first page of history, as of this change or later.
+    /// The newest page of history, as of this change or later.
     async fn history(&self, conversation: &str, ver: u64) -> Vec<Value> {
         let path = format!("/v1/conversations/{conversation}/messages?at_least_ver={ver}");
         self.get(&path).await["messages"].as_array().unwrap().clone()
