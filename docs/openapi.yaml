@@ -2732,11 +2732,15 @@ components:
         seq: { type: integer, minimum: 1, maximum: 18446744073709551615 }
         reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
         note: { type: [string, "null"], maxLength: 2048 }
+      examples:
+        - { conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, reason: harassment }
     ReportCreated:
       type: object
       required: [report_id]
       properties:
         report_id: { type: string }
+      examples:
+        - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f }
     ResolveReport:
       type: object
       additionalProperties: false
@@ -2745,12 +2749,16 @@ components:
         action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
         reason: { type: [string, "null"], maxLength: 256, description: The suspended user sees it. }
         duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
+      examples:
+        - { action: suspend_user, reason: threats, duration_s: 86400 }
     ReportPage:
       type: object
       required: [reports, next]
       properties:
         reports: { type: array, items: { $ref: "#/components/schemas/ReportView" } }
         next: { type: [string, "null"] }
+      examples:
+        - { reports: [], next: null }
     ReportView:
       type: object
       required: [report_id, state, conversation_id, seq, sender, reason, ts_ms, actions]
@@ -2768,6 +2776,8 @@ components:
         note: { type: string }
         message: { $ref: "#/components/schemas/MessageCopy" }
         context: { type: array, items: { $ref: "#/components/schemas/MessageCopy" } }
+      examples:
+        - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: [] }
     ReportDecision:
       type: object
       required: [action, by, ts_ms]
@@ -2775,6 +2785,8 @@ components:
         action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
         by: { type: string }
         ts_ms: { type: integer }
+      examples:
+        - { action: dismiss, by: ada, ts_ms: 1767225600000 }
     MessageCopy:
       type: object
       required: [seq, sender, ts_ms, body]
@@ -2788,6 +2800,8 @@ components:
         mentions: { type: array, items: { type: string } }
         meta_json: { type: string }
         media_ids: { type: array, items: { type: string } }
+      examples:
+        - { seq: 7, sender: mal, ts_ms: 1767225600000, body: free money }
     SuspendUser:
       type: object
       additionalProperties: false
@@ -2795,6 +2809,8 @@ components:
       properties:
         reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
         duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
+      examples:
+        - { reason: spam }
     Suspension:
       type: object
       required: [user_id, reason, by, ts_ms]
@@ -2804,17 +2820,23 @@ components:
         by: { type: string }
         ts_ms: { type: integer }
         until_ms: { type: integer }
+      examples:
+        - { user_id: mal, reason: spam, by: ada, ts_ms: 1767225600000 }
     SuspensionList:
       type: object
       required: [suspensions]
       properties:
         suspensions: { type: array, items: { $ref: "#/components/schemas/Suspension" } }
+      examples:
+        - { suspensions: [] }
     RuleList:
       type: object
       additionalProperties: false
       required: [rules]
       properties:
         rules: { type: array, maxItems: 32, items: { $ref: "#/components/schemas/Rule" } }
+      examples:
+        - { rules: [] }
     Rule:
       type: object
       additionalProperties: false
@@ -2823,6 +2845,8 @@ components:
         name: { type: string, minLength: 1, maxLength: 64 }
         action: { type: string, enum: [flag, hold, delete] }
         when: { $ref: "#/components/schemas/RuleCondition" }
+      examples:
+        - { name: scams, action: hold, when: { kind: words, words: [free money] } }
     RuleCondition:
       oneOf:
         - { $ref: "#/components/schemas/WordsCondition" }
@@ -2836,6 +2860,8 @@ components:
       properties:
         kind: { type: string, enum: [words] }
         words: { type: array, items: { type: string } }
+      examples:
+        - { kind: words, words: ["scam*"] }
     LinksCondition:
       type: object
       additionalProperties: false
@@ -2844,6 +2870,8 @@ components:
         kind: { type: string, enum: [links] }
         deny: { type: array, items: { type: string } }
         allow: { type: array, items: { type: string } }
+      examples:
+        - { kind: links, allow: [example.org] }
     RateCondition:
       type: object
       additionalProperties: false
@@ -2852,6 +2880,8 @@ components:
         kind: { type: string, enum: [rate] }
         messages: { type: integer, minimum: 1, maximum: 100 }
         window_s: { type: integer, minimum: 1, maximum: 3600 }
+      examples:
+        - { kind: rate, messages: 20, window_s: 10 }
     ClassifierCondition:
       type: object
       additionalProperties: false
@@ -2861,12 +2891,16 @@ components:
         url: { type: string }
         threshold: { type: number, minimum: 0, maximum: 1 }
         token: { type: string }
+      examples:
+        - { kind: classifier, url: "https://ml.example.org/score", threshold: 0.9 }
     AuditPage:
       type: object
       required: [entries, next]
       properties:
         entries: { type: array, items: { $ref: "#/components/schemas/AuditEntry" } }
         next: { type: [string, "null"] }
+      examples:
+        - { entries: [], next: null }
     AuditEntry:
       type: object
       required: [ts_ms, action, detail]
@@ -2875,3 +2909,5 @@ components:
         action: { type: string }
         detail: { type: object, additionalProperties: true }
         by: { type: string }
+      examples:
+        - { ts_ms: 1767225600000, by: ada, action: user.reinstate, detail: { user_id: mal } }

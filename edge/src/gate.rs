@@ -20,6 +20,7 @@ pub(crate) mod residency;
 pub(crate) mod spent;
 pub(crate) mod standing;
 pub(crate) mod storm;
+pub(crate) mod suspensions;
 mod tickets;
 pub(crate) mod tls;
 
