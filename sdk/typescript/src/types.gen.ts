@@ -2110,6 +2110,13 @@ export interface components {
             /** @description Where. */
             region: string;
         };
+        /**
+         * @example {
+         *       "hits": [],
+         *       "next": null,
+         *       "complete": true
+         *     }
+         */
         SearchResponse: {
             hits: components["schemas"]["SearchHit"][];
             /** @description The cursor of the next page; null on the last. */
@@ -2117,6 +2124,21 @@ export interface components {
             /** @description False when hits may be missing. */
             complete: boolean;
         };
+        /**
+         * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "seq": 42,
+         *       "sender": "bob",
+         *       "ts_ms": 1767225600123,
+         *       "snippet": "Fog from the west",
+         *       "highlights": [
+         *         [
+         *           0,
+         *           3
+         *         ]
+         *       ]
+         *     }
+         */
         SearchHit: {
             conversation_id: components["schemas"]["ConversationId"];
             seq: number;
@@ -2320,6 +2342,13 @@ export interface components {
         BotList: {
             bots: components["schemas"]["Bot"][];
         };
+        /**
+         * @example {
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "seq": 7,
+         *       "reason": "harassment"
+         *     }
+         */
         CreateReport: {
             conversation_id: components["schemas"]["ConversationId"];
             seq: number;
@@ -2327,13 +2356,37 @@ export interface components {
             reason: string;
             note?: string | null;
         };
+        /**
+         * @example {
+         *       "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f"
+         *     }
+         */
         ReportCreated: {
             report_id: string;
         };
+        /**
+         * @example {
+         *       "reports": [],
+         *       "next": null
+         *     }
+         */
         ReportPage: {
             reports: components["schemas"]["ReportView"][];
             next: string | null;
         };
+        /**
+         * @example {
+         *       "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f",
+         *       "state": "open",
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
+         *       "seq": 7,
+         *       "sender": "mal",
+         *       "reporter": "ann",
+         *       "reason": "spam",
+         *       "ts_ms": 1767225600000,
+         *       "actions": []
+         *     }
+         */
         ReportView: {
             report_id: string;
             /** @enum {string} */
@@ -2352,12 +2405,27 @@ export interface components {
             message?: components["schemas"]["MessageCopy"];
             context?: components["schemas"]["MessageCopy"][];
         };
+        /**
+         * @example {
+         *       "action": "dismiss",
+         *       "by": "ada",
+         *       "ts_ms": 1767225600000
+         *     }
+         */
         ReportDecision: {
             /** @enum {string} */
             action: "dismiss" | "delete_message" | "suspend_user" | "release";
             by: string;
             ts_ms: number;
         };
+        /**
+         * @example {
+         *       "seq": 7,
+         *       "sender": "mal",
+         *       "ts_ms": 1767225600000,
+         *       "body": "free money"
+         *     }
+         */
         MessageCopy: {
             seq: number;
             sender: string;
@@ -2369,6 +2437,13 @@ export interface components {
             meta_json?: string;
             media_ids?: string[];
         };
+        /**
+         * @example {
+         *       "action": "suspend_user",
+         *       "reason": "threats",
+         *       "duration_s": 86400
+         *     }
+         */
         ResolveReport: {
             /** @enum {string} */
             action: "dismiss" | "delete_message" | "suspend_user" | "release";
@@ -2377,9 +2452,22 @@ export interface components {
             /** @description Without it the suspension lasts until it is lifted. */
             duration_s?: number | null;
         };
+        /**
+         * @example {
+         *       "suspensions": []
+         *     }
+         */
         SuspensionList: {
             suspensions: components["schemas"]["Suspension"][];
         };
+        /**
+         * @example {
+         *       "user_id": "mal",
+         *       "reason": "spam",
+         *       "by": "ada",
+         *       "ts_ms": 1767225600000
+         *     }
+         */
         Suspension: {
             user_id: string;
             reason: string;
@@ -2387,15 +2475,37 @@ export interface components {
             ts_ms: number;
             until_ms?: number;
         };
+        /**
+         * @example {
+         *       "reason": "spam"
+         *     }
+         */
         SuspendUser: {
             /** @description One line of at most 256 bytes. */
             reason: string;
             /** @description Without it the suspension lasts until it is lifted. */
             duration_s?: number | null;
         };
+        /**
+         * @example {
+         *       "rules": []
+         *     }
+         */
         RuleList: {
             rules: components["schemas"]["Rule"][];
         };
+        /**
+         * @example {
+         *       "name": "scams",
+         *       "action": "hold",
+         *       "when": {
+         *         "kind": "words",
+         *         "words": [
+         *           "free money"
+         *         ]
+         *       }
+         *     }
+         */
         Rule: {
             name: string;
             /** @enum {string} */
@@ -2403,23 +2513,53 @@ export interface components {
             when: components["schemas"]["RuleCondition"];
         };
         RuleCondition: components["schemas"]["WordsCondition"] | components["schemas"]["LinksCondition"] | components["schemas"]["RateCondition"] | components["schemas"]["ClassifierCondition"];
+        /**
+         * @example {
+         *       "kind": "words",
+         *       "words": [
+         *         "scam*"
+         *       ]
+         *     }
+         */
         WordsCondition: {
             /** @enum {string} */
             kind: "words";
             words: string[];
         };
+        /**
+         * @example {
+         *       "kind": "links",
+         *       "allow": [
+         *         "example.org"
+         *       ]
+         *     }
+         */
         LinksCondition: {
             /** @enum {string} */
             kind: "links";
             deny?: string[];
             allow?: string[];
         };
+        /**
+         * @example {
+         *       "kind": "rate",
+         *       "messages": 20,
+         *       "window_s": 10
+         *     }
+         */
         RateCondition: {
             /** @enum {string} */
             kind: "rate";
             messages: number;
             window_s: number;
         };
+        /**
+         * @example {
+         *       "kind": "classifier",
+         *       "url": "https://ml.example.org/score",
+         *       "threshold": 0.9
+         *     }
+         */
         ClassifierCondition: {
             /** @enum {string} */
             kind: "classifier";
@@ -2427,10 +2567,26 @@ export interface components {
             threshold: number;
             token?: string;
         };
+        /**
+         * @example {
+         *       "entries": [],
+         *       "next": null
+         *     }
+         */
         AuditPage: {
             entries: components["schemas"]["AuditEntry"][];
             next: string | null;
         };
+        /**
+         * @example {
+         *       "ts_ms": 1767225600000,
+         *       "by": "ada",
+         *       "action": "user.reinstate",
+         *       "detail": {
+         *         "user_id": "mal"
+         *       }
+         *     }
+         */
         AuditEntry: {
             ts_ms: number;
             action: string;

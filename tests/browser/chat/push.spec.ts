@@ -19,6 +19,7 @@ test("push is offered after the first message, shows once, and ends with the sig
   };
   await page.evaluate(
     (json) => {
+      Object.defineProperty(Notification, "permission", { value: "default" });
       PushManager.prototype.subscribe = async () =>
         ({ toJSON: () => json }) as unknown as PushSubscription;
     },

@@ -13,8 +13,8 @@ test("a search marks its words, and leads to an old message by keyboard alone", 
   await other.post(await other.group("Private", []), "My own lantern");
   await other.post(direct, "Have you seen the lantern?");
   const count = async (q: string) =>
-    (await other.http.get("/v1/search", { query: { q, limit: 50 } })).hits.length;
-  await expect.poll(async () => [await count("lantern"), await count("entry")]).toEqual([3, 50]);
+    (await user.http.get("/v1/search", { query: { q, limit: 50 } })).hits.length;
+  await expect.poll(async () => [await count("lantern"), await count("entry")]).toEqual([2, 50]);
 
   const tab = await stage.signIn(user, direct);
   const { keyboard } = tab.page;

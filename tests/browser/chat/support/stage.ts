@@ -35,6 +35,10 @@ class Stage {
           throw new Error(`CSP: ${violatedDirective} refused ${blockedURI}`);
       }),
     );
+    // The offer of notifications comes with an ack, and would move the page under a click.
+    await context.addInitScript(
+      'Object.defineProperty(Notification, "permission", { value: "denied" })',
+    );
     return new Tab(await context.newPage());
   }
 

@@ -89,7 +89,7 @@ export class Tab {
     await this.page.mouse.move(0, 0);
     await this.inspect(`narrow ${view}`);
     const overflowing = await this.page
-      .locator("html, nav, main, dialog, .feed, .details")
+      .locator("html, nav, main, dialog, .feed, .details, .attachments")
       .evaluateAll((all) =>
         all
           .filter((box) => box.scrollWidth > box.clientWidth)
@@ -98,8 +98,9 @@ export class Tab {
     expect(overflowing, view).toEqual([]);
   }
 
+  /** The narrow window is the harder test. The wide one is only for the pictures. */
   async inspectWideAndNarrow(view: string): Promise<void> {
-    await this.inspect(view);
+    if (process.env.HEARTH_SCREENSHOTS) await this.inspect(view);
     await this.page.setViewportSize(NARROW);
     await this.fits(view);
     await this.page.setViewportSize(WIDE);

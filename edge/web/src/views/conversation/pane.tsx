@@ -50,6 +50,7 @@ export function Pane({ conversation, timeline }: Omit<Place, "draft">) {
   }, [place]);
   return (
     <>
+      {!timeline.thread && <NotificationOffer />}
       <Messages place={place} />
       <Footer place={place} />
     </>
@@ -101,7 +102,6 @@ function Footer({ place }: { place: Place }) {
         ))}
         <HeldMessages draft={place.draft} />
       </div>
-      {!thread && shouldOffer.value && <NotificationOffer />}
       <p class="typing hint clip">{!thread && typingLine(id)}</p>
       {other && blocked.value.includes(other) ? (
         <p class="note">
@@ -119,6 +119,7 @@ function Footer({ place }: { place: Place }) {
 
 /** The browser's own prompt comes only after a yes here: a refusal there is for good. */
 function NotificationOffer() {
+  if (!shouldOffer.value) return null;
   const answer = (on: boolean) => {
     attempt(allowNotifications(on));
     document.querySelector("textarea")?.focus();

@@ -72,7 +72,8 @@ function Hit({ conversation_id, seq, sender, ts_ms, snippet, highlights }: Searc
         <Avatar user={sender} />
         <span class="lines">
           <span class="hint clip">
-            <bdi>{nameOf(sender)}</bdi> · <bdi>{row ? inbox.title(row) : "…"}</bdi>
+            <bdi>{nameOf(sender)}</bdi> ·{" "}
+            <bdi>{row?.counterpart === sender ? t.kinds.direct : row && inbox.title(row)}</bdi>
           </span>
           <span dir="auto">
             {parts.map((part, index) => (index % 2 ? <mark>{part}</mark> : part))}
