@@ -2635,6 +2635,8 @@ components:
       additionalProperties: false
       properties:
         name: { type: [string, "null"], minLength: 1, maxLength: 128, description: "A hook's default `username`, or a bot's display name." }
+      examples:
+        - { name: CI }
     Hook:
       type: object
       required: [hook_id, user_id, name, created_by, created_ms]
@@ -2645,11 +2647,15 @@ components:
         url: { type: string, description: Only when it is made. }
         created_by: { type: string }
         created_ms: { type: integer }
+      examples:
+        - &hook { hook_id: fe71e094a1c22f66, user_id: "hook:fe71e094a1c22f66", name: CI, created_by: alice, created_ms: 1767225600123 }
     HookList:
       type: object
       required: [hooks]
       properties:
         hooks: { type: array, items: { $ref: "#/components/schemas/Hook" } }
+      examples:
+        - { hooks: [*hook] }
     HookPost:
       type: object
       description: Without `body` it is read as Slack's or Discord's message.
@@ -2658,6 +2664,8 @@ components:
         text: { type: string }
         client_msg_id: { type: string }
         username: { type: string }
+      examples:
+        - { body: Build 7 passed., client_msg_id: build-7 }
     WebhookEvent:
       type: string
       enum: [message.new, message.edited, message.deleted, reaction, conversation.updated]
@@ -2669,6 +2677,8 @@ components:
         url: { type: string, maxLength: 2048 }
         events: { type: array, minItems: 1, items: { $ref: "#/components/schemas/WebhookEvent" } }
         conversation_id: { type: [string, "null"], description: Left out for the whole tenant. }
+      examples:
+        - { url: "https://bot.example/events", events: [message.new] }
     Subscription:
       type: object
       required: [subscription_id, url, events, conversation_id, state, created_by, created_ms]
@@ -2681,11 +2691,15 @@ components:
         secret: { type: string, description: Only when it is made. }
         created_by: { type: string }
         created_ms: { type: integer }
+      examples:
+        - &subscription { subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: "https://bot.example/events", events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123 }
     SubscriptionList:
       type: object
       required: [subscriptions]
       properties:
         subscriptions: { type: array, items: { $ref: "#/components/schemas/Subscription" } }
+      examples:
+        - { subscriptions: [*subscription] }
     SubscriptionTest:
       type: object
       required: [delivered, status, error]
@@ -2693,6 +2707,8 @@ components:
         delivered: { type: boolean }
         status: { type: [integer, "null"], description: The receiver's HTTP status. }
         error: { type: [string, "null"], description: "`status`, `unreachable` or `address_forbidden`." }
+      examples:
+        - { delivered: true, status: 204, error: null }
     DeadLetter:
       type: object
       required: [conversation_id, from_ver, to_ver, failed_ms, status, error]
@@ -2703,11 +2719,15 @@ components:
         failed_ms: { type: integer }
         status: { type: [integer, "null"], description: As in a test. }
         error: { type: string, description: As in a test. }
+      examples:
+        - &letter { conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status }
     DeadLetterList:
       type: object
       required: [dead_letters]
       properties:
         dead_letters: { type: array, items: { $ref: "#/components/schemas/DeadLetter" } }
+      examples:
+        - { dead_letters: [*letter] }
     Bot:
       type: object
       required: [user_id, name, created_by, created_ms]
@@ -2717,11 +2737,15 @@ components:
         token: { type: string, description: Only when it is made. }
         created_by: { type: string }
         created_ms: { type: integer }
+      examples:
+        - &bot { user_id: "bot:55ccc0756b6b64e8", name: Echo, created_by: alice, created_ms: 1767225600123 }
     BotList:
       type: object
       required: [bots]
       properties:
         bots: { type: array, items: { $ref: "#/components/schemas/Bot" } }
+      examples:
+        - { bots: [*bot] }
     # moderation
     CreateReport:
       type: object

@@ -18,6 +18,9 @@ use super::delivery::{Claimed, Handle};
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, until_answered};
 
+/// A frame is written within this time after the stamps of its changes.
+const STAMP_LAG_MS_MAX: u64 = 60_000;
+
 /// By subscription and conversation. The tenants' tables of cursors bound their number.
 type Deliveries = HashMap<(String, ConversationId), Handle>;
 
@@ -34,15 +37,21 @@ impl Dispatcher {
     }
 
     /// Tells the deliveries that want this change. Returns the claims of those that it started.
-    async fn dispatch(&self, shard: ShardId, change: &Change) -> Result<Vec<Claimed>, Refusal> {
+    async fn dispatch(
+        &self,
+        shard: ShardId,
+        change: &Change,
+        at_ms: u64,
+    ) -> Result<Vec<Claimed>, Refusal> {
         let Outgoing { site, subscriptions, .. } = &*self.outgoing;
         let tenant = site.tenant_of(change).await?;
         let mut claims = Vec::new();
-        let Some(active) = subscriptions.active(&tenant, change.ts_ms).await? else {
+        let Some(active) = subscriptions.active(&tenant, at_ms).await? else {
             return Ok(claims);
         };
         let (mut deliveries, conversation) = (lock(&self.deliveries), change.conversation);
-        for receiver in active.of(conversation).filter(|it| it.subscription.wants(change)) {
+        let existing = active.of(conversation).filter(|it| it.subscription.created_ms < at_ms);
+        for receiver in existing.filter(|it| it.subscription.wants(change)) {
             let key = (receiver.subscription.id.clone(), conversation);
             if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, change)) {
                 continue;
@@ -91,7 +100,8 @@ impl Consumer for Dispatcher {
             {
                 continue;
             }
-            match until_answered(|| self.dispatch(context.shard(), change)).await {
+            let at_ms = committed_ms(frame.ts_ms, change.ts_ms);
+            match until_answered(|| self.dispatch(context.shard(), change, at_ms)).await {
                 Ok(started) => claims.extend(started),
                 // The world no longer has its tenant.
                 Err(refusal) if refusal.code == ErrorCode::NotFound => {}
@@ -127,6 +137,12 @@ async fn resume(
         let start = || Handle::start(&outgoing, &tenant, cursor, None).0;
         lock(&deliveries).entry(key).or_insert_with(start);
     }
+}
+
+/// When a change was written. Its own stamp may be older than its request: an owner reads the clock
+/// before it waits. The frame's stamp is exact, unless the frame was rebuilt from old changes.
+fn committed_ms(frame_ms: u64, change_ms: u64) -> u64 {
+    frame_ms.clamp(change_ms, change_ms.saturating_add(STAMP_LAG_MS_MAX))
 }
 
 fn lock(deliveries: &Mutex<Deliveries>) -> MutexGuard<'_, Deliveries> {

@@ -56,10 +56,9 @@ pub(super) enum State {
 }
 
 impl Subscription {
-    /// Whether it asks for this change of one of its conversations.
+    /// Whether it asks for changes of this kind.
     pub(super) fn wants(&self, change: &Change) -> bool {
-        change.ts_ms > self.created_ms
-            && EventType::of(change).is_some_and(|kind| self.events.contains(&kind))
+        EventType::of(change).is_some_and(|kind| self.events.contains(&kind))
     }
 }
 
