@@ -11,7 +11,7 @@ use super::samples;
 use crate::change::{Change, Event, Setting};
 use crate::client::event::MessagePayload;
 use crate::codec::{self, Head, Numbered, Reader, Record, SKIPPABLE, Unknown};
-use crate::command::{Command, Delivery, Query, UserCommand};
+use crate::command::{Command, Delivery, MeshCommand, Query, UserCommand};
 use crate::message::{Body, Draft, Message};
 use crate::stream::{FromOwner, NodeReply, NodeRequest, ToOwner, feed_frame};
 
@@ -58,9 +58,14 @@ fn every_numbered_form_is_read_with_fields_of_a_newer_node() {
     numbered_grows(second(samples::node_requests()));
     numbered_grows(second(samples::node_replies()));
     // A newer node writes the attachments before its own fields, even when there are none.
-    let is_send = |command: &Command| matches!(command, Command::User(UserCommand::Send(_)));
+    let is_send = |command: &Command| {
+        matches!(command, Command::User(UserCommand::Send(_)) | Command::Mesh(MeshCommand::Post(_)))
+    };
     let others = second(samples::commands()).filter(|command| !is_send(command));
-    numbered_grows(others.chain([UserCommand::Send(samples::full_draft()).into()]));
+    numbered_grows(others.chain([
+        UserCommand::Send(samples::full_draft()).into(),
+        MeshCommand::Post(samples::full_draft()).into(),
+    ]));
     numbered_grows(second(samples::queries()));
     numbered_grows(second(samples::answers()));
     numbered_grows(second(samples::ends()));

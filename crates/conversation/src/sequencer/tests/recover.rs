@@ -48,6 +48,8 @@ fn a_stranded_message_comes_back_once_with_a_new_seq_and_says_so() {
 fn fields_of_a_newer_node_stay_in_a_stranded_message() {
     let mut fields = Vec::new();
     draft("m1", "lost").write_fields(&mut fields);
+    // No attachments.
+    fields.push(0);
     fields.extend_from_slice(b"of a newer node");
     let newer = Draft::read_fields(&fields).unwrap();
     let (mut home, mut away) = forked();
