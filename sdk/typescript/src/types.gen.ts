@@ -2259,10 +2259,24 @@ export interface components {
         };
         /** @enum {string} */
         MediaState: "uploading" | "scanning" | "ready" | "rejected";
+        /**
+         * @example {
+         *       "name": "CI"
+         *     }
+         */
         Named: {
             /** @description A hook's default `username`, or a bot's display name. */
             name?: string | null;
         };
+        /**
+         * @example {
+         *       "hook_id": "fe71e094a1c22f66",
+         *       "user_id": "hook:fe71e094a1c22f66",
+         *       "name": "CI",
+         *       "created_by": "alice",
+         *       "created_ms": 1767225600123
+         *     }
+         */
         Hook: {
             hook_id: string;
             /** @description The `sender` of its messages. */
@@ -2273,16 +2287,43 @@ export interface components {
             created_by: string;
             created_ms: number;
         };
+        /**
+         * @example {
+         *       "hooks": [
+         *         {
+         *           "hook_id": "fe71e094a1c22f66",
+         *           "user_id": "hook:fe71e094a1c22f66",
+         *           "name": "CI",
+         *           "created_by": "alice",
+         *           "created_ms": 1767225600123
+         *         }
+         *       ]
+         *     }
+         */
         HookList: {
             hooks: components["schemas"]["Hook"][];
         };
-        /** @description Without `body` it is read as Slack's or Discord's message. */
+        /**
+         * @description Without `body` it is read as Slack's or Discord's message.
+         * @example {
+         *       "body": "Build 7 passed.",
+         *       "client_msg_id": "build-7"
+         *     }
+         */
         HookPost: {
             body?: string;
             text?: string;
             client_msg_id?: string;
             username?: string;
         };
+        /**
+         * @example {
+         *       "url": "https://bot.example/events",
+         *       "events": [
+         *         "message.new"
+         *       ]
+         *     }
+         */
         CreateSubscription: {
             url: string;
             events: components["schemas"]["WebhookEvent"][];
@@ -2291,6 +2332,19 @@ export interface components {
         };
         /** @enum {string} */
         WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated";
+        /**
+         * @example {
+         *       "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
+         *       "url": "https://bot.example/events",
+         *       "events": [
+         *         "message.new"
+         *       ],
+         *       "conversation_id": null,
+         *       "state": "active",
+         *       "created_by": "alice",
+         *       "created_ms": 1767225600123
+         *     }
+         */
         Subscription: {
             subscription_id: string;
             url: string;
@@ -2306,9 +2360,33 @@ export interface components {
             created_by: string;
             created_ms: number;
         };
+        /**
+         * @example {
+         *       "subscriptions": [
+         *         {
+         *           "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
+         *           "url": "https://bot.example/events",
+         *           "events": [
+         *             "message.new"
+         *           ],
+         *           "conversation_id": null,
+         *           "state": "active",
+         *           "created_by": "alice",
+         *           "created_ms": 1767225600123
+         *         }
+         *       ]
+         *     }
+         */
         SubscriptionList: {
             subscriptions: components["schemas"]["Subscription"][];
         };
+        /**
+         * @example {
+         *       "delivered": true,
+         *       "status": 204,
+         *       "error": null
+         *     }
+         */
         SubscriptionTest: {
             delivered: boolean;
             /** @description The receiver's HTTP status. */
@@ -2316,9 +2394,33 @@ export interface components {
             /** @description `status`, `unreachable` or `address_forbidden`. */
             error: string | null;
         };
+        /**
+         * @example {
+         *       "dead_letters": [
+         *         {
+         *           "conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw",
+         *           "from_ver": 7,
+         *           "to_ver": 9,
+         *           "failed_ms": 1767312000123,
+         *           "status": 500,
+         *           "error": "status"
+         *         }
+         *       ]
+         *     }
+         */
         DeadLetterList: {
             dead_letters: components["schemas"]["DeadLetter"][];
         };
+        /**
+         * @example {
+         *       "conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw",
+         *       "from_ver": 7,
+         *       "to_ver": 9,
+         *       "failed_ms": 1767312000123,
+         *       "status": 500,
+         *       "error": "status"
+         *     }
+         */
         DeadLetter: {
             conversation_id: string;
             /** @description The first event that was given up. */
@@ -2331,6 +2433,14 @@ export interface components {
             /** @description As in a test. */
             error: string;
         };
+        /**
+         * @example {
+         *       "user_id": "bot:55ccc0756b6b64e8",
+         *       "name": "Echo",
+         *       "created_by": "alice",
+         *       "created_ms": 1767225600123
+         *     }
+         */
         Bot: {
             user_id: string;
             name: string | null;
@@ -2339,6 +2449,18 @@ export interface components {
             created_by: string;
             created_ms: number;
         };
+        /**
+         * @example {
+         *       "bots": [
+         *         {
+         *           "user_id": "bot:55ccc0756b6b64e8",
+         *           "name": "Echo",
+         *           "created_by": "alice",
+         *           "created_ms": 1767225600123
+         *         }
+         *       ]
+         *     }
+         */
         BotList: {
             bots: components["schemas"]["Bot"][];
         };

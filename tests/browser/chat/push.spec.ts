@@ -30,7 +30,10 @@ test("push is offered after the first message, shows once, and ends with the sig
   await expect(tab.button("Notify me")).toHaveCount(0);
   await tab.say("Wake me at six");
   await expect(tab.button("Notify me")).toBeVisible();
+  await expect(tab.message("Wake me")).toHaveAttribute("aria-posinset");
   await tab.inspectWideAndNarrow("notification offer");
+  await tab.composer.press("Shift+Tab");
+  await expect(tab.message("Wake me")).toBeFocused();
   await tab.press("Notify me");
   await expect.poll(devices).toContain("webpush");
 
