@@ -18,9 +18,6 @@ use super::delivery::{Claimed, Handle};
 use super::event::EventType;
 use super::{MESH_BACKOFF, Outgoing, until_answered};
 
-/// A frame is written within this time after the stamps of its changes.
-const STAMP_LAG_MS_MAX: u64 = 60_000;
-
 /// By subscription and conversation. The tenants' tables of cursors bound their number.
 type Deliveries = HashMap<(String, ConversationId), Handle>;
 
@@ -100,8 +97,8 @@ impl Consumer for Dispatcher {
             {
                 continue;
             }
-            let at_ms = committed_ms(frame.ts_ms, change.ts_ms);
-            match until_answered(|| self.dispatch(context.shard(), change, at_ms)).await {
+            // The frame's time counts: a change's own may be older than its request.
+            match until_answered(|| self.dispatch(context.shard(), change, frame.ts_ms)).await {
                 Ok(started) => claims.extend(started),
                 // The world no longer has its tenant.
                 Err(refusal) if refusal.code == ErrorCode::NotFound => {}
@@ -137,12 +134,6 @@ async fn resume(
         let start = || Handle::start(&outgoing, &tenant, cursor, None).0;
         lock(&deliveries).entry(key).or_insert_with(start);
     }
-}
-
-/// When a change was written. Its own stamp may be older than its request: an owner reads the clock
-/// before it waits. The frame's stamp is exact, unless the frame was rebuilt from old changes.
-fn committed_ms(frame_ms: u64, change_ms: u64) -> u64 {
-    frame_ms.clamp(change_ms, change_ms.saturating_add(STAMP_LAG_MS_MAX))
 }
 
 fn lock(deliveries: &Mutex<Deliveries>) -> MutexGuard<'_, Deliveries> {
