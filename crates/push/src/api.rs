@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use async_trait::async_trait;
 use runtime::clock::unix_ms;
-use serde_json::json;
+use serde_json::{Value, json};
 use service::{Call, Chosen, Handler, Reply};
+use wire::client::request::shortened;
 use wire::command::{Actor, Refusal};
 use wire::{DeviceId, ErrorCode};
 
@@ -20,7 +21,7 @@ impl Handler for Api {
         let actor = call.actor()?;
         let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
         match call.head.operation.as_str() {
-            "register" => self.register(&actor, device?, call.json().await?).await,
+            "register" => self.register(&actor, device?, parse(call.json().await?)?).await,
             "unregister" => self.unregister(&actor, &device?).await,
             "devices" => self.devices(&actor).await,
             "vapid" => {
@@ -86,6 +87,14 @@ impl Api {
         });
         Ok(Reply::json(200, &listed.collect::<Vec<_>>()))
     }
+}
+
+fn parse(body: Value) -> Result<Registration, Refusal> {
+    // serde would take a number for the index of a variant.
+    if !body["provider"].is_string() {
+        return Err(bad_request("the provider is fcm, apns or webpush"));
+    }
+    serde_json::from_value(body).map_err(|error| bad_request(shortened(&error.to_string())))
 }
 
 fn bad_request(why: impl ToString) -> Refusal {

@@ -198,6 +198,7 @@ async fn garbage_is_refused(mesh: &Mesh, far: &Receivers) {
     let mal = User::new(mesh, "mal");
     for garbage in [
         json!([]),
+        json!({"provider": 0, "token": "t"}),
         json!({"provider": "pigeon", "token": "t"}),
         json!({"provider": "fcm", "token": "t", "quiet_hours": hours}),
         json!({"provider": "apns", "token": "../x", "topic": "a", "environment": "sandbox"}),
