@@ -151,6 +151,8 @@ impl OwnerTask {
                 open = self.inputs.recv_many(&mut arrived, INPUTS_AT_ONCE), if reading => {
                     // All senders are dropped only with the intake: then no stream is left.
                     draining |= open == 0;
+                    // An idle owner has slept since it read the clock.
+                    self.dispatch.decider.now_ms = self.wall_clock.unix_ms();
                     arrived.drain(..).for_each(|input| self.take(input));
                     Ok(())
                 }

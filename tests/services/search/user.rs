@@ -39,12 +39,10 @@ impl User {
 
     /// Returns the ack once its millisecond has passed: the next message is newer.
     pub(super) async fn say(&self, to: &str, text: &str) -> Value {
-        // An idle owner stamps a message with the time of its last turn. This read gives it a turn.
-        self.must("GET", &format!("/v1/conversations/{to}/receipts"), Value::Null).await;
+        let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
         let message = json!({"conversation_id": to, "client_msg_id": name(), "body": text});
         let ack = self.must("POST", "/v1/messages", message).await;
         let sent_ms = u128::from(ack["ts_ms"].as_u64().unwrap());
-        let now_ms = || std::time::UNIX_EPOCH.elapsed().unwrap().as_millis();
         eventually("the next millisecond", || async { (now_ms() > sent_ms + 1).then_some(()) })
             .await;
         ack
