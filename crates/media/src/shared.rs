@@ -1,7 +1,7 @@
 //! What calls, consumer and sweeper share, and their handle on one file.
 
 use std::collections::{HashMap, HashSet};
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, PoisonError};
 
 use service::slots::Slots;
 use service::{Site, Table};
@@ -27,7 +27,7 @@ pub(crate) struct Shared {
     /// Made on first use.
     folder: OnceCell<Storage>,
     /// Each tenant has its own, so a slow scan holds up no other tenant.
-    lanes: HashMap<TenantId, Arc<Lane>>,
+    lanes: Mutex<HashMap<TenantId, Arc<Lane>>>,
     pub(crate) images: Arc<Semaphore>,
 }
 
@@ -41,17 +41,22 @@ pub(crate) struct Lane {
     pub(crate) allowances: Mutex<Allowances>,
 }
 
-impl Shared {
-    pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
-        config.check(&site.world)?;
-        let buckets = bucket::open_all(&site, &config.buckets)?;
-        let lane = || Lane {
+impl Default for Lane {
+    fn default() -> Self {
+        Self {
             running: Semaphore::new(CHECKS_PER_TENANT),
             queued: Mutex::default(),
             transfers: Slots::default(),
             allowances: Mutex::default(),
-        };
-        let lanes = site.world.tenants.iter().map(|it| (it.id.clone(), Arc::new(lane()))).collect();
+        }
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
+        config.check(&site.world)?;
+        let buckets = bucket::open_all(&site, &config.buckets)?;
+        let lanes = Mutex::default();
         let images = Arc::new(Semaphore::new(IMAGES_MAX));
         Ok(Self { site, config, buckets, folder: OnceCell::new(), lanes, images })
     }
@@ -61,7 +66,8 @@ impl Shared {
         let id = MediaId::parse(id).ok_or_else(not_found)?;
         let zone = self.site.world.zone_of(tenant).filter(|it| it.regions.contains(&id.region()));
         let zone = zone.ok_or_else(not_found)?.id;
-        let lane = self.lanes.get(tenant).ok_or_else(not_found)?.clone();
+        let mut lanes = self.lanes.lock().unwrap_or_else(PoisonError::into_inner);
+        let lane = lanes.entry(tenant.clone()).or_default().clone();
         let keys = Keys::new(tenant, id);
         Ok(File { shared: self.clone(), tenant: tenant.clone(), zone, id, keys, lane })
     }

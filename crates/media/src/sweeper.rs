@@ -32,7 +32,7 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let (world, region) = (&shared.site.world, shared.site.node.region);
     loop {
         tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
-        for tenant in &world.tenants {
+        for tenant in &world.current_tenants() {
             if world.zones_of(region).any(|zone| zone.id == tenant.zone)
                 && let Err(error) = sweep(&shared, tenant).await
             {

@@ -75,14 +75,17 @@ impl World {
         }
     }
 
+    /// The tenants of the last reading of the world file, in no order.
+    #[must_use]
+    pub fn current_tenants(&self) -> Vec<Tenant> {
+        let reread = self.reread.now();
+        reread.map_or_else(|| self.tenants.clone(), |reread| reread.values().cloned().collect())
+    }
+
     /// The issuers at which pages sign users in, sorted by name.
     #[must_use]
     pub fn sign_ins(&self) -> Vec<(String, PublicClient)> {
-        let reread = self.reread.now();
-        let tenants: Vec<&Tenant> = match &reread {
-            Some(reread) => reread.values().collect(),
-            None => self.tenants.iter().collect(),
-        };
+        let tenants = self.current_tenants();
         let providers = tenants.iter().flat_map(|tenant| &tenant.providers);
         let mut sign_ins: Vec<_> =
             providers.filter_map(|it| Some((it.issuer.clone(), it.client.clone()?))).collect();

@@ -75,7 +75,8 @@ impl Consumer for Dispatcher {
 
     fn begin(&mut self, context: &ConsumerContext) {
         let (site, shard) = (&self.outgoing.site, context.shard());
-        for tenant in site.world.tenants.iter().filter(|tenant| tenant.zone == shard.zone) {
+        for tenant in site.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
+        {
             let deliveries = Arc::downgrade(&self.deliveries);
             let resume = resume(self.outgoing.clone(), deliveries, tenant.id.clone(), shard);
             let task = site.tasks.spawn_until_stop("resume webhooks", resume);
