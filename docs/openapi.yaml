@@ -1879,7 +1879,7 @@ components:
       examples: [cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6]
     ConversationKind:
       type: string
-      enum: [group, direct, user, people, channel]
+      enum: [group, direct, user, people, channel, registry]
       description: "`user` is a user's own stream, `people` a tenant's directory; neither ever shows in an inbox."
     Durability:
       type: string
@@ -2530,6 +2530,7 @@ components:
     # push
     # search
     SearchResponse:
+      x-service: search
       type: object
       required: [hits, next, complete]
       properties:
@@ -2539,6 +2540,7 @@ components:
       examples:
         - { hits: [], next: null, complete: true }
     SearchHit:
+      x-service: search
       type: object
       required: [conversation_id, seq, sender, ts_ms, snippet, highlights]
       properties:
@@ -2631,6 +2633,7 @@ components:
         - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
     # hooks
     Named:
+      x-service: hooks
       type: object
       additionalProperties: false
       properties:
@@ -2638,6 +2641,7 @@ components:
       examples:
         - { name: CI }
     Hook:
+      x-service: hooks
       type: object
       required: [hook_id, user_id, name, created_by, created_ms]
       properties:
@@ -2650,6 +2654,7 @@ components:
       examples:
         - &hook { hook_id: fe71e094a1c22f66, user_id: "hook:fe71e094a1c22f66", name: CI, created_by: alice, created_ms: 1767225600123 }
     HookList:
+      x-service: hooks
       type: object
       required: [hooks]
       properties:
@@ -2657,6 +2662,7 @@ components:
       examples:
         - { hooks: [*hook] }
     HookPost:
+      x-service: hooks
       type: object
       description: Without `body` it is read as Slack's or Discord's message.
       properties:
@@ -2670,6 +2676,7 @@ components:
       type: string
       enum: [message.new, message.edited, message.deleted, reaction, conversation.updated]
     CreateSubscription:
+      x-service: hooks
       type: object
       additionalProperties: false
       required: [url, events]
@@ -2680,6 +2687,7 @@ components:
       examples:
         - { url: "https://bot.example/events", events: [message.new] }
     Subscription:
+      x-service: hooks
       type: object
       required: [subscription_id, url, events, conversation_id, state, created_by, created_ms]
       properties:
@@ -2694,6 +2702,7 @@ components:
       examples:
         - &subscription { subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: "https://bot.example/events", events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123 }
     SubscriptionList:
+      x-service: hooks
       type: object
       required: [subscriptions]
       properties:
@@ -2701,6 +2710,7 @@ components:
       examples:
         - { subscriptions: [*subscription] }
     SubscriptionTest:
+      x-service: hooks
       type: object
       required: [delivered, status, error]
       properties:
@@ -2710,6 +2720,7 @@ components:
       examples:
         - { delivered: true, status: 204, error: null }
     DeadLetter:
+      x-service: hooks
       type: object
       required: [conversation_id, from_ver, to_ver, failed_ms, status, error]
       properties:
@@ -2722,6 +2733,7 @@ components:
       examples:
         - &letter { conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status }
     DeadLetterList:
+      x-service: hooks
       type: object
       required: [dead_letters]
       properties:
@@ -2729,6 +2741,7 @@ components:
       examples:
         - { dead_letters: [*letter] }
     Bot:
+      x-service: hooks
       type: object
       required: [user_id, name, created_by, created_ms]
       properties:
@@ -2740,6 +2753,7 @@ components:
       examples:
         - &bot { user_id: "bot:55ccc0756b6b64e8", name: Echo, created_by: alice, created_ms: 1767225600123 }
     BotList:
+      x-service: hooks
       type: object
       required: [bots]
       properties:
@@ -2748,6 +2762,7 @@ components:
         - { bots: [*bot] }
     # moderation
     CreateReport:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [conversation_id, seq, reason]
@@ -2759,6 +2774,7 @@ components:
       examples:
         - { conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, reason: harassment }
     ReportCreated:
+      x-service: moderation
       type: object
       required: [report_id]
       properties:
@@ -2766,6 +2782,7 @@ components:
       examples:
         - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f }
     ResolveReport:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [action]
@@ -2776,6 +2793,7 @@ components:
       examples:
         - { action: suspend_user, reason: threats, duration_s: 86400 }
     ReportPage:
+      x-service: moderation
       type: object
       required: [reports, next]
       properties:
@@ -2784,6 +2802,7 @@ components:
       examples:
         - { reports: [], next: null }
     ReportView:
+      x-service: moderation
       type: object
       required: [report_id, state, conversation_id, seq, sender, reason, ts_ms, actions]
       properties:
@@ -2803,6 +2822,7 @@ components:
       examples:
         - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: [] }
     ReportDecision:
+      x-service: moderation
       type: object
       required: [action, by, ts_ms]
       properties:
@@ -2812,6 +2832,7 @@ components:
       examples:
         - { action: dismiss, by: ada, ts_ms: 1767225600000 }
     MessageCopy:
+      x-service: moderation
       type: object
       required: [seq, sender, ts_ms, body]
       properties:
@@ -2827,6 +2848,7 @@ components:
       examples:
         - { seq: 7, sender: mal, ts_ms: 1767225600000, body: free money }
     SuspendUser:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [reason]
@@ -2836,6 +2858,7 @@ components:
       examples:
         - { reason: spam }
     Suspension:
+      x-service: moderation
       type: object
       required: [user_id, reason, by, ts_ms]
       properties:
@@ -2847,6 +2870,7 @@ components:
       examples:
         - { user_id: mal, reason: spam, by: ada, ts_ms: 1767225600000 }
     SuspensionList:
+      x-service: moderation
       type: object
       required: [suspensions]
       properties:
@@ -2854,6 +2878,7 @@ components:
       examples:
         - { suspensions: [] }
     RuleList:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [rules]
@@ -2862,6 +2887,7 @@ components:
       examples:
         - { rules: [] }
     Rule:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [name, action, when]
@@ -2878,6 +2904,7 @@ components:
         - { $ref: "#/components/schemas/RateCondition" }
         - { $ref: "#/components/schemas/ClassifierCondition" }
     WordsCondition:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [kind, words]
@@ -2887,6 +2914,7 @@ components:
       examples:
         - { kind: words, words: ["scam*"] }
     LinksCondition:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [kind]
@@ -2897,6 +2925,7 @@ components:
       examples:
         - { kind: links, allow: [example.org] }
     RateCondition:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [kind, messages, window_s]
@@ -2907,6 +2936,7 @@ components:
       examples:
         - { kind: rate, messages: 20, window_s: 10 }
     ClassifierCondition:
+      x-service: moderation
       type: object
       additionalProperties: false
       required: [kind, url, threshold]
@@ -2918,6 +2948,7 @@ components:
       examples:
         - { kind: classifier, url: "https://ml.example.org/score", threshold: 0.9 }
     AuditPage:
+      x-service: moderation
       type: object
       required: [entries, next]
       properties:
@@ -2926,6 +2957,7 @@ components:
       examples:
         - { entries: [], next: null }
     AuditEntry:
+      x-service: moderation
       type: object
       required: [ts_ms, action, detail]
       properties:

@@ -41,11 +41,16 @@ fn every_type_is_described_field_by_field() {
         }
     }
     for (name, (file, schema)) in &described.schemas {
-        if schema.get("properties").is_some() && !types.iter().any(|found| found.name == *name) {
+        if is_of_wire(schema) && !types.iter().any(|found| found.name == *name) {
             findings.push(Finding::new(*file, format!("{name} is no type of wire::client")));
         }
     }
     none("the descriptions have the fields that the code has, and no others", CURE, findings);
+}
+
+/// A service keeps its types to itself. Only `tests/openapi` and its stories check their schemas.
+fn is_of_wire(schema: &Value) -> bool {
+    schema.get("properties").is_some() && schema.get("x-service").is_none()
 }
 
 /// Differences between a schema and its type.
@@ -196,7 +201,7 @@ fn every_example_is_read_and_printed_by_the_code_as_it_stands() {
     let described = Descriptions::load();
     let mut findings = Vec::new();
     for (name, (file, schema)) in
-        described.schemas.iter().filter(|(_, (_, schema))| schema.get("properties").is_some())
+        described.schemas.iter().filter(|(_, (_, schema))| is_of_wire(schema))
     {
         let examples = schema["examples"].as_array().map(Vec::as_slice).unwrap_or_default();
         if examples.is_empty() {

@@ -84,6 +84,10 @@ pub const METRICS: &[(&str, &str)] = &[
         "Sessions that were told to come later, because too many came at once",
     ),
     (
+        "hearth_edge_suspension_poll_failures_total",
+        "Polls for a tenant's suspensions that failed; the last list counts",
+    ),
+    (
         "hearth_edge_tls_certificate_expires_seconds",
         "When the certificate shown to clients ends, seconds since 1970",
     ),
@@ -102,14 +106,46 @@ pub const METRICS: &[(&str, &str)] = &[
     ("hearth_follower_lag_frames", "Acknowledged frames that this region does not have yet"),
     ("hearth_frames_in_flight", "Frames of a shard on their way to the log"),
     ("hearth_gossip_not_believed_total", "Statements about other nodes that were not believed"),
+    ("hearth_hooks_attempts_total", "Attempts to deliver an outgoing webhook, by outcome"),
+    ("hearth_hooks_overflows_total", "Webhook deliveries without room for a cursor; not retried"),
+    ("hearth_hooks_posts_total", "Accepted posts of incoming webhooks"),
     ("hearth_leases_broken_total", "Timed leases that this core could not renew in time"),
     ("hearth_log_frames", "Frames in the log of a shard"),
     ("hearth_log_pages_read_total", "Pages of shard logs that consumers had to read"),
+    (
+        "hearth_media_checks_total",
+        "Checks of uploaded files, by outcome: ready, failed, or the reason of a rejection",
+    ),
+    ("hearth_media_removed_total", "Files removed because nothing used them"),
+    ("hearth_media_storage_errors_total", "Failed requests to a bucket or to the media folder"),
+    ("hearth_moderation_reports_total", "Reports of users that were accepted, repeats included"),
+    (
+        "hearth_moderation_unchecked_total",
+        "Messages that passed without a whole check against their tenant's rules, by why",
+    ),
+    (
+        "hearth_moderation_verdicts_total",
+        "Messages that an automatic rule flagged, held or deleted",
+    ),
     ("hearth_moves_total", "Conversations that have arrived at another home"),
     (
         "hearth_notes_refused_total",
         "Notes to users that were left out, because a directory was full",
     ),
+    (
+        "hearth_push_abandoned_total",
+        "Lookups and writes of push that failed for good; their pushes are lost",
+    ),
+    ("hearth_push_attempts_total", "Attempts to send a push, by provider and outcome"),
+    (
+        "hearth_push_deferred_total",
+        "Pushes that were written to a user's retry queue for a later attempt",
+    ),
+    (
+        "hearth_push_lookups_total",
+        "Reads of a user's registrations, for a message, a receipt or a retry",
+    ),
+    ("hearth_push_suppressed_total", "Due notifications that were not sent, by reason"),
     (
         "hearth_receipts_dropped_total",
         "Receipts that were dropped, because too many waited for a frame",
@@ -135,6 +171,11 @@ pub const METRICS: &[(&str, &str)] = &[
         "hearth_residency_refusals_total",
         "Clients that were sent away, because this edge may not serve their zone",
     ),
+    ("hearth_search_documents_total", "Messages, edits and deletions committed to a search index"),
+    ("hearth_search_failures_total", "Restarts of a search indexer after an error"),
+    ("hearth_search_lag_seconds", "Age of the last committed document when it reached the indexer"),
+    ("hearth_search_purges_total", "Purges of edited and deleted words from a search index"),
+    ("hearth_search_queries_total", "Searches answered, complete or partial"),
     (
         "hearth_shard_shed_kinds",
         "Kinds of work that the owner of a shard leaves undone, because requests wait too long",
