@@ -5,11 +5,10 @@ use std::collections::HashMap;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 
-use bytes::BytesMut;
 use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use mesh::{Channel, Sender};
-use shard_client::calls::{self, Body, CHUNK_BYTES};
+use futures_util::stream::{self, StreamExt as _};
+use mesh::{Channel, Receiver, Sender};
+use shard_client::calls::{self, Body, Chunks};
 use topology::{Serve, World};
 use wire::command::Refusal;
 use wire::service::CallHead;
@@ -26,8 +25,8 @@ const OPEN_MAX: [usize; 3] = [512, 256, 64];
 /// strangers cannot crowd out users, and neither can crowd out an edge's poll of suspensions.
 const OPERATION_OPEN_MAX: [usize; 2] = [128, 64];
 
-/// The body of a call reads it first, then the reply.
-type Receiver = Arc<tokio::sync::Mutex<mesh::Receiver>>;
+/// The body of a call uses it first, then the reply.
+type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 
 struct Server {
     site: Site,
@@ -47,11 +46,19 @@ pub fn start(site: &Site, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
 
 impl Server {
     async fn serve(self: Arc<Self>, channel: Channel) {
-        let (mut sender, mut receiver) = channel.split();
+        let peer = channel.peer().clone();
+        let (sender, mut receiver) = channel.split();
         let Ok(CallFrame::Call(head)) = calls::receive(&mut receiver).await else { return };
-        let receiver = Arc::new(receiver.into());
+        // Unread, it would fill the window of a link that messages share.
+        let Ok((first, is_last)) = calls::receive_chunk(&mut receiver).await else { return };
+        let channel: SharedChannel = Arc::new((sender, receiver).into());
+        let rest = later_chunks((!is_last).then(|| channel.clone()));
+        let call = Call { head: *head, body: calls::body(first).chain(rest).boxed() };
+        let answered = self.answer(&peer, call, &channel).await;
+        let Some(channel) = Arc::into_inner(channel) else { return };
+        let (mut sender, _receiver) = channel.into_inner();
         // The caller may be gone.
-        if let Err(refusal) = self.answer(*head, &mut sender, &receiver).await {
+        if let Err(refusal) = answered {
             let _ = calls::send(&mut sender, &CallFrame::Refused(refusal)).await;
         }
         let _ = sender.finish().await;
@@ -59,25 +66,21 @@ impl Server {
 
     async fn answer(
         &self,
-        head: CallHead,
-        sender: &mut Sender,
-        receiver: &Receiver,
+        peer: &NodeId,
+        call: Call,
+        channel: &SharedChannel,
     ) -> Result<(), Refusal> {
-        check_zone(&self.site.world, self.site.node.region, sender.peer(), &head)?;
+        let head = &call.head;
+        check_zone(&self.site.world, self.site.node.region, peer, head)?;
         let handler = self.handlers.get(head.service.as_str());
         let handler =
             handler.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such service"))?;
-        let _permits = admit(&self.open, &head)?;
-        let mut body = body(receiver.clone());
-        // A user's body is small. Unread, it would fill the window of a link that messages share.
-        if head.caller.is_some() {
-            body = calls::body(calls::read(&mut body, wire::limits::HTTP_BODY_BYTES).await?);
-        }
-        let reply = handler.call(Call { head, body });
+        let _permits = admit(&self.open, head)?;
+        let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;
         let reply =
             reply.map_err(|_| Refusal::new(ErrorCode::Internal, "the service has failed"))?;
-        send_reply(reply?, sender, receiver).await
+        send_reply(reply?, channel).await
     }
 }
 
@@ -114,33 +117,33 @@ fn check_zone(
     Err(Refusal::new(ErrorCode::ResidencyDenied, "one of the two nodes may not carry this zone"))
 }
 
-fn body(receiver: Receiver) -> Body {
-    let chunks = stream::try_unfold(Some(receiver), |receiver| async {
-        let Some(receiver) = receiver else { return Ok(None) };
-        let (bytes, is_last) = calls::receive_chunk(&mut *receiver.lock().await).await?;
-        Ok(Some((bytes, (!is_last).then_some(receiver))))
+/// Each is asked for when the handler wants it.
+fn later_chunks(channel: Option<SharedChannel>) -> Body {
+    let chunks = stream::try_unfold(channel, |channel| async {
+        let Some(channel) = channel else { return Ok(None) };
+        let (bytes, is_last) = {
+            let (sender, receiver) = &mut *channel.lock().await;
+            calls::send(sender, &CallFrame::Next).await?;
+            calls::receive_chunk(receiver).await?
+        };
+        Ok(Some((bytes, (!is_last).then_some(channel))))
     });
     chunks.boxed()
 }
 
-async fn send_reply(reply: Reply, sender: &mut Sender, receiver: &Receiver) -> Result<(), Refusal> {
+async fn send_reply(reply: Reply, channel: &SharedChannel) -> Result<(), Refusal> {
     let Reply { status, headers, body } = reply;
+    let (sender, receiver) = &mut *channel.lock().await;
     calls::send(sender, &CallFrame::Reply { status, headers }).await?;
-    let (mut body, mut buffer) = (body.fuse(), BytesMut::new());
+    let mut chunks = Chunks::new(body);
     loop {
-        while buffer.len() <= CHUNK_BYTES
-            && let Some(bytes) = body.try_next().await?
-        {
-            buffer.extend_from_slice(&bytes);
-        }
-        let bytes = buffer.split_to(buffer.len().min(CHUNK_BYTES)).freeze();
-        let is_last = buffer.is_empty();
-        calls::send(sender, &CallFrame::Chunk { bytes, is_last }).await?;
-        if is_last {
+        let chunk = chunks.next_frame().await?;
+        calls::send(sender, &chunk).await?;
+        if matches!(chunk, CallFrame::Chunk { is_last: true, .. }) {
             return Ok(());
         }
-        // Chunks of the request that the handler did not read come first.
-        while calls::receive(&mut *receiver.lock().await).await? != CallFrame::Next {}
+        // A chunk that the handler asked for and did not read comes first.
+        while calls::receive(receiver).await? != CallFrame::Next {}
     }
 }
 

@@ -67,20 +67,20 @@ pub async fn call(
     world: &World,
     mesh: &Mesh,
     head: CallHead,
-    mut body: Body,
+    body: Body,
 ) -> Result<Response, Refusal> {
+    let mut chunks = Chunks::new(body);
+    // Before the call, so that a client who drips a small body holds nothing at the service.
+    let first = chunks.next_frame().await?;
     let (mut sender, mut receiver) = open(world, mesh, &head).await?.split();
     send(&mut sender, &CallFrame::Call(Box::new(head))).await?;
-    let first = tokio::select! {
-        biased;
-        // A service may answer before it has read the body.
-        early = next_frame(&mut receiver) => early?,
-        sent = send_body(&mut sender, &mut body) => {
-            sent?;
-            receive(&mut receiver).await?
-        }
-    };
-    let CallFrame::Reply { status, headers } = first else { return Err(unavailable()) };
+    send(&mut sender, &first).await?;
+    let mut frame = receive(&mut receiver).await?;
+    while frame == CallFrame::Next {
+        send(&mut sender, &chunks.next_frame().await?).await?;
+        frame = receive(&mut receiver).await?;
+    }
+    let CallFrame::Reply { status, headers } = frame else { return Err(unavailable()) };
     let (bytes, is_last) = receive_chunk(&mut receiver).await?;
     let rest = stream::try_unfold((!is_last).then_some((sender, receiver)), |open| async {
         let Some((mut sender, mut receiver)) = open else { return Ok(None) };
@@ -91,18 +91,31 @@ pub async fn call(
     Ok(Response { status, headers, body: self::body(bytes).chain(rest).boxed() })
 }
 
-/// Fails only when the body does: a service that stops reading has a reply on its way.
-async fn send_body(sender: &mut Sender, body: &mut Body) -> Result<(), Refusal> {
-    while let Some(mut rest) = body.try_next().await? {
-        while !rest.is_empty() {
-            let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
-            if send(sender, &CallFrame::Chunk { bytes, is_last: false }).await.is_err() {
-                return Ok(());
-            }
-        }
+/// Cuts a body into chunks. The first is sent unasked, each other one for a [`CallFrame::Next`].
+pub struct Chunks {
+    body: stream::Fuse<Body>,
+    buffer: BytesMut,
+}
+
+impl Chunks {
+    #[must_use]
+    pub fn new(body: Body) -> Self {
+        Self { body: body.fuse(), buffer: BytesMut::new() }
     }
-    let _ = send(sender, &CallFrame::Chunk { bytes: Bytes::new(), is_last: true }).await;
-    Ok(())
+
+    /// Cancel safe.
+    ///
+    /// # Errors
+    /// The body's own.
+    pub async fn next_frame(&mut self) -> Result<CallFrame, Refusal> {
+        while self.buffer.len() <= CHUNK_BYTES
+            && let Some(bytes) = self.body.try_next().await?
+        {
+            self.buffer.extend_from_slice(&bytes);
+        }
+        let bytes = self.buffer.split_to(self.buffer.len().min(CHUNK_BYTES)).freeze();
+        Ok(CallFrame::Chunk { bytes, is_last: self.buffer.is_empty() })
+    }
 }
 
 async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Refusal> {
