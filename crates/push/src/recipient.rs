@@ -57,13 +57,16 @@ impl Recipient {
         })
     }
 
-    /// Applies mutes and blocks. The stream's owner answers from memory.
+    /// Applies a suspension, mutes and blocks. The stream's owner answers from memory.
     pub(crate) async fn choose(
         &self,
         conversation: ConversationId,
         missed: &[Candidate],
     ) -> Result<Option<Wanted>, Refusal> {
         let user = &self.actor.user;
+        if self.shared.is_suspended(&self.actor.tenant, user).await? {
+            return Ok(None);
+        }
         let (person, settings) = tokio::try_join!(self.person(user), self.settings(conversation))?;
         let private = person.private.ok_or_else(unreadable)?;
         let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());

@@ -1,11 +1,13 @@
 //! What all shards and calls of a node share: credentials, caches, and each tenant's bounds.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::path::Path;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use runtime::clock::unix_ms;
 use runtime::{Backoff, retry};
+use service::suspensions::Suspensions;
 use service::{Cache, Site};
 use store::StoreError;
 use tokio::sync::Semaphore;
@@ -38,6 +40,7 @@ pub(crate) struct Shared {
     pub(crate) rosters: Rosters,
     /// Display names of senders.
     pub(crate) names: Cache<(TenantId, UserId), String>,
+    suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
     warm_hosts: Cache<String, ()>,
     apps: Apps,
     tenant_apps: HashMap<TenantId, Apps>,
@@ -97,6 +100,7 @@ impl Shared {
             names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             apps: Apps::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
             tenant_apps,
+            suspended: Cache::new(CACHED_MAX, Duration::from_secs(3)),
             warm_hosts: Cache::new(CACHED_MAX, Duration::from_secs(60)),
             configured_vapid: vapid.transpose()?.map(Arc::new),
             generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
@@ -104,6 +108,20 @@ impl Shared {
             site,
             config,
         })
+    }
+
+    pub(crate) async fn is_suspended(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<bool, Refusal> {
+        let load = async {
+            // As at an edge, an unreachable list suspends nobody.
+            let list =
+                Suspensions::of(&self.site, tenant).list(unix_ms()).await.unwrap_or_default();
+            Ok(Arc::new(list.into_iter().map(|it| it.user_id).collect()))
+        };
+        Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.contains(user))
     }
 
     pub(crate) fn permits(&self, tenant: &TenantId) -> Permits {
