@@ -1262,7 +1262,7 @@ export interface components {
          * @description `user` is a user's own stream, `people` a tenant's directory; neither ever shows in an inbox.
          * @enum {string}
          */
-        ConversationKind: "group" | "direct" | "user" | "people" | "channel";
+        ConversationKind: "group" | "direct" | "user" | "people" | "channel" | "registry";
         /**
          * @description A conversation of any kind, as its members see it.
          * @example {
