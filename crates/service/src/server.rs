@@ -72,9 +72,10 @@ impl Server {
     ) -> Result<(), Refusal> {
         let head = &call.head;
         check_zone(&self.site.world, self.site.node.region, peer, head)?;
+        // A caller who comes through a relay cannot know what runs here.
         let handler = self.handlers.get(head.service.as_str());
-        let handler =
-            handler.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such service"))?;
+        let handler = handler
+            .ok_or_else(|| Refusal::new(ErrorCode::HomeUnavailable, "this node does not run it"))?;
         let _permits = admit(&self.open, head)?;
         let reply = handler.call(call);
         let reply = AssertUnwindSafe(reply).catch_unwind().await;

@@ -6,17 +6,20 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use mesh::{Channel, Mesh, Receiver, Sender};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 use topology::World;
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::stream::{CallFrame, Purpose};
-use wire::{ErrorCode, NodeId, NodeRole};
+use wire::{ErrorCode, NodeId, NodeRole, RegionId};
 
 /// The longest chunk of a body.
 pub const CHUNK_BYTES: usize = 256 * 1024;
 /// After this the next node is tried.
 const OPEN_TIMEOUT: Duration = Duration::from_secs(2);
+/// A call waits so long for a link: this node may have started just now.
+const LINK_TIMEOUT: Duration = Duration::from_secs(3);
+const LINK_POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// The longest wait for one frame.
 const FRAME_TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -61,7 +64,7 @@ pub fn is_offered(mesh: &Mesh, service: &str) -> bool {
 /// Calls a service. Dropped, the call may still have its effect.
 ///
 /// # Errors
-/// The service's refusal. `not_found`, at once, when no node runs it. `home_unavailable` when the
+/// The service's refusal. `not_found` when no node runs it. `home_unavailable` when the
 /// outcome is unknown.
 pub async fn call(
     world: &World,
@@ -119,34 +122,43 @@ impl Chunks {
 }
 
 async fn open(world: &World, mesh: &Mesh, head: &CallHead) -> Result<Channel, Refusal> {
-    let no_service = || {
-        let message =
-            format!("no node of this tenant's zone runs the service \"{}\"", head.service);
-        Refusal::new(ErrorCode::NotFound, message)
-    };
-    let zone = world.zone_of(&head.tenant).filter(|_| is_offered(mesh, &head.service));
-    let mut regions =
-        world.nearest_first(mesh.node().region, &zone.ok_or_else(no_service)?.regions);
+    let zone = world.zone_of(&head.tenant).map(|zone| &zone.regions[..]).unwrap_or_default();
+    let mut regions = world.nearest_first(mesh.node().region, zone);
     regions.retain(|region| head.region.is_none_or(|wanted| wanted == *region));
-    if regions.is_empty() {
-        return Err(no_service());
-    }
-    let members = mesh.membership().borrow().clone();
-    let rank = |node: &NodeId| {
-        let distance = regions.iter().position(|region| *region == node.region)?;
-        // A node without a link comes last: a relay may reach it.
-        let offers = mesh.offers(node, &head.service);
-        (node.role != NodeRole::Edge && offers != Some(false))
-            .then_some((offers.is_none(), distance))
-    };
-    let mut nodes: Vec<_> = members.nodes.keys().filter_map(|it| Some((rank(it)?, it))).collect();
-    nodes.sort();
-    for (_, node) in nodes {
-        if let Ok(Ok(channel)) = timeout(OPEN_TIMEOUT, mesh.open(node, Purpose::Service)).await {
-            return Ok(channel);
+    let deadline = Instant::now() + LINK_TIMEOUT;
+    while Instant::now() < deadline {
+        let Some(nodes) = candidates(mesh, &regions, &head.service) else {
+            let message = format!("no node of this tenant's zone runs \"{}\"", head.service);
+            return Err(Refusal::new(ErrorCode::NotFound, message));
+        };
+        for node in &nodes {
+            if let Ok(Ok(channel)) = timeout(OPEN_TIMEOUT, mesh.open(node, Purpose::Service)).await
+            {
+                return Ok(channel);
+            }
         }
+        tokio::time::sleep(LINK_POLL_INTERVAL).await;
     }
     Err(unavailable())
+}
+
+/// The nodes to try now: those with a healthy link first, then the nearest. None: every node of
+/// these regions has said that it does not run the service.
+fn candidates(mesh: &Mesh, regions: &[RegionId], service: &str) -> Option<Vec<NodeId>> {
+    let peers = mesh.links().into_iter().map(|it| (it.peer, it.up, it.relayed_via.is_some()));
+    let (mut nodes, mut may_run) = (Vec::new(), false);
+    for (node, is_up, is_relayed) in peers.chain([(mesh.node().clone(), true, false)]) {
+        let Some(distance) = regions.iter().position(|it| *it == node.region) else { continue };
+        if node.role == NodeRole::Edge || mesh.offers(&node, service) == Some(false) {
+            continue;
+        }
+        may_run = true;
+        if is_up || is_relayed {
+            nodes.push((!is_up, distance, node));
+        }
+    }
+    nodes.sort();
+    may_run.then(|| nodes.into_iter().map(|(.., node)| node).collect())
 }
 
 /// Sends a frame of a call.

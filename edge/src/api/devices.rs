@@ -96,6 +96,9 @@ async fn call_push(
     operation: &str,
     path: Vec<String>,
 ) -> Result<Option<Bytes>, Refused> {
+    if !calls::is_offered(&shared.route.mesh, "push") {
+        return Ok(None);
+    }
     let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
     let head = CallHead { caller, path, ..CallHead::new("push", operation, actor.tenant.clone()) };
     let call = calls::call(&shared.world, &shared.route.mesh, head, calls::body(Bytes::new()));
