@@ -78,6 +78,9 @@ impl Shared {
         if let Some(name) = config.zones.keys().find(|it| site.world.zone_by_name(it).is_none()) {
             return Err(format!("the world has no zone \"{name}\""));
         }
+        if let Some(name) = config.tenants.keys().find(|it| site.world.tenancy(it).is_none()) {
+            return Err(format!("the world has no tenant \"{name}\""));
+        }
         let (dir, subject) = (&site.config_dir, &config.webpush.subject);
         if subject
             .as_ref()

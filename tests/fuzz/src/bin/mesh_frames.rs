@@ -1,12 +1,15 @@
-//! Frames between nodes, both ways: of a shard's stream and of the control stream.
+//! Frames between nodes, both ways: of a shard's stream, of the control stream, and of a call.
 #![no_main]
 
 use hearth_fuzz::{fuzz, golden};
-use wire::stream::{FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica};
+use wire::stream::{CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica};
 
 fuzz!(seeds(), |input| {
     if let Ok(frame) = ToReplica::from_bytes(input) {
         assert_eq!(ToReplica::from_bytes(&frame.to_bytes()), Ok(frame));
+    }
+    if let Ok(frame) = CallFrame::from_bytes(input) {
+        assert_eq!(CallFrame::from_bytes(&frame.to_bytes()), Ok(frame));
     }
     if let Ok(frame) = ToOwner::from_bytes(input) {
         assert_eq!(ToOwner::from_bytes(&frame.to_bytes()), Ok(frame));
@@ -29,6 +32,7 @@ fn seeds() -> impl Iterator<Item = Vec<u8>> {
         include_str!("../../../../crates/wire/tests/golden/to_replica.hex"),
         include_str!("../../../../crates/wire/tests/golden/node_request.hex"),
         include_str!("../../../../crates/wire/tests/golden/node_reply.hex"),
+        include_str!("../../../../crates/wire/tests/golden/call.hex"),
     ];
     samples.into_iter().flat_map(golden)
 }
