@@ -44,7 +44,13 @@ fn last_caught_by(mutant: Mutant) -> u64 {
         (Mutant::FenceNotMax, 6),
         (Mutant::AcksOutOfOrder, 6),
         (Mutant::InterestLostOnResume, 6),
-        (Mutant::MoveForgotten, 12),
+        (Mutant::MoveForgotten, 56),
+        (Mutant::SealNotConditional, 4),
+        (Mutant::FeedPastTheMark, 2),
+        (Mutant::InterestLost, 2),
+        (Mutant::HereIsEverywhere, 2),
+        (Mutant::ShowsWhatIsHere, 2),
+        (Mutant::ReactionCountedTwice, 2),
         (Mutant::LeaseNotWaitedFor, 7),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
