@@ -99,7 +99,20 @@ test("a frozen leader is replaced, and a draft that it held up is sent once", as
   await expect(second.connection).toContainText("Connected");
   const devtools = await first.page.context().newCDPSession(first.page);
   await devtools.send("Debugger.enable");
-  await devtools.send("Debugger.pause");
+  const frozen = new Promise((resolve) => devtools.once("Debugger.paused", resolve));
+  // The worst moment: it has just begun a write to the cache, which the other tab reads at its start.
+  await first.page.evaluate(() => {
+    const { put } = IDBObjectStore.prototype;
+    IDBObjectStore.prototype.put = function (...args) {
+      queueMicrotask(() => {
+        // biome-ignore lint/suspicious/noDebugger: this freezes the tab
+        debugger;
+      });
+      return put.apply(this, args);
+    };
+  });
+  await user.group("Snow", []);
+  await frozen;
   await second.composer.fill("once");
   await second.composer.press("Enter");
   await second.page.reload();

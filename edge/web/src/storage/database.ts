@@ -35,6 +35,8 @@ export class Database {
     try {
       const transaction = (await this.opened).transaction(STORE, mode);
       const request = ask(transaction.objectStore(STORE));
+      // Otherwise this tab ends the transaction later. If it freezes first, all other tabs wait.
+      transaction.commit();
       await new Promise((resolve, reject) => {
         transaction.oncomplete = resolve;
         transaction.onabort = reject;

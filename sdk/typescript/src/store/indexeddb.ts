@@ -38,6 +38,8 @@ export class IndexedDbStore implements Store {
     this.#database ??= this.#open();
     const transaction = (await this.#database).transaction(TABLE, mode, { durability: "strict" });
     const request = ask(transaction.objectStore(TABLE));
+    // Otherwise this tab ends the transaction later. If it freezes first, all other tabs wait.
+    transaction.commit();
     return new Promise((resolve, reject) => {
       transaction.oncomplete = () => resolve(request.result);
       transaction.onabort = () => reject(transaction.error);
