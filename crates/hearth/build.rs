@@ -1,7 +1,8 @@
 //! Lists the built files of the two web pages, for `src/pages.rs` to embed. They are committed, so
-//! this needs no node.
+//! this needs no node. Also names the commit, for the reports of `hearth bench`.
 
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
@@ -17,7 +18,22 @@ fn main() -> io::Result<()> {
         rows.sort();
         fs::write(out.join(format!("{page}.rs")), format!("&[{}]", rows.concat()))?;
     }
+    println!("cargo::rustc-env=HEARTH_COMMIT={}", commit().unwrap_or("unknown".into()));
     Ok(())
+}
+
+/// None outside a clone.
+fn commit() -> Option<String> {
+    let git = |args: &[&str]| {
+        let output = Command::new("git").args(args).output().ok()?;
+        output.status.success().then(|| String::from_utf8_lossy(&output.stdout).trim().to_owned())
+    };
+    let reflog = git(&["rev-parse", "--git-path", "logs/HEAD"])?;
+    // A file that is missing would count as changed at every build.
+    if Path::new(&reflog).exists() {
+        println!("cargo::rerun-if-changed={reflog}");
+    }
+    git(&["rev-parse", "--short", "HEAD"])
 }
 
 fn list(dist: &Path, folder: &Path, rows: &mut Vec<String>) -> io::Result<()> {

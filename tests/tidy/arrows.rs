@@ -125,8 +125,8 @@ const OWNERS: &[(&str, &[&str])] = &[
     // `node` for the admin endpoint of every process; `hearth` for the loopback port by which its
     // own commands steer a mesh that runs on one machine.
     ("axum", &["edge", "node", "hearth"]),
-    // The two ends of the WebSocket, and a watcher that shares nothing with either.
-    ("tokio-tungstenite", &["edge", "client", "sim"]),
+    // The two ends of the WebSocket; a watcher and a load generator that share nothing with either.
+    ("tokio-tungstenite", &["edge", "client", "sim", "hearth"]),
     ("turmoil-net", &["sim"]),
 ];
 

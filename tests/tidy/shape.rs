@@ -37,6 +37,10 @@ const SIMULATOR: (&str, &str) = (
     "topology/sim/src/",
     "no node: each run has a thread of its own, which is what makes it repeatable",
 );
+const BARE_SERVER: (&str, &str) = (
+    "crates/hearth/src/commands/bench/control/server.rs",
+    "the control of the benchmarks, which must have nothing of ours below it",
+);
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
 
@@ -57,7 +61,7 @@ const BANS: &[Ban] = &[
     ),
     ban(
         ("net", "TcpListener"),
-        &[SOCKETS, SIMULATED],
+        &[SOCKETS, SIMULATED, BARE_SERVER],
         &[],
         "take a `net::Listener`, so that the simulator can stand below",
     ),

@@ -8,7 +8,8 @@ use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
 
 use crate::commands::{
-    admin, chat, check, console, conversation, export, region, replay, sessions, sim, token,
+    admin, bench, capacity, chat, check, console, conversation, export, region, replay, sessions,
+    sim, token,
 };
 use crate::local_mesh::up;
 use crate::runtime::wait_for;
@@ -34,6 +35,8 @@ enum Command {
     Token(token::Options),
     Chat(chat::Options),
     Replay(replay::Options),
+    Bench(bench::Options),
+    Capacity(capacity::Options),
     Console(console::Options),
     Region(region::RegionOptions),
     Conversation(conversation::Options),
@@ -94,6 +97,8 @@ impl Cli {
             Command::Token(options) => token::run(&options),
             Command::Chat(options) => chat::run(options),
             Command::Replay(options) => wait_for(replay::run(options)),
+            Command::Bench(options) => bench::run(options),
+            Command::Capacity(options) => capacity::run(&options),
             Command::Console(options) => wait_for(console::run(options)),
             Command::Region(options) => wait_for(region::region(options)),
             Command::Conversation(options) => wait_for(conversation::run(options)),
@@ -124,7 +129,7 @@ mod tests {
 
     #[test]
     fn wrong_use_ends_with_2() {
-        let wrong: [&[&str]; 23] = [
+        let wrong: [&[&str]; 28] = [
             &[],
             &["nonsense"],
             &["token"],
@@ -135,6 +140,11 @@ mod tests {
             &["replay"],
             &["replay", "x", "--speed", "0"],
             &["replay", "x", "--speed", "nan"],
+            &["bench"],
+            &["bench", "latency", "--rate", "0"],
+            &["bench", "latency", "--seconds", "nan"],
+            &["bench", "latency", "--edge", "http://e"],
+            &["bench", "idle", "--edge", "http://e", "--token-file", "t", "--wan"],
             &["region"],
             &["region", "kill"],
             &["conversation", "move", "cnv_x", "--to", "eu-west"],

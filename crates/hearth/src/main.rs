@@ -3,7 +3,7 @@
 //! | module | what it is |
 //! |---|---|
 //! | [`cli`] | the command line: which command, with which options |
-//! | [`commands`] | the commands that people give: token, chat, replay, console, region, conversation, topology, sim, admin |
+//! | [`commands`] | the commands that people give: token, chat, replay, bench, capacity, console, region, conversation, topology, sim, admin |
 //! | [`local_mesh`] | `up`: a whole mesh on this machine, and how the commands find it |
 //! | [`node_process`] | `core` and `edge`: one node of a real deployment |
 //! | [`api`] | what operators ask of either, and its client |
@@ -47,6 +47,8 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(code) => return code,
     };
+    // Each session is a file, and the usual soft limit is 1,024. Where this fails, that one holds.
+    let _ = rlimit::increase_nofile_limit(u64::MAX);
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {

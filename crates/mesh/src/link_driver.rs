@@ -56,6 +56,9 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut beats = 0u32;
     let connection = &link.connection;
+    let to = if link.peer.region == ctx.node.region { "own-region" } else { "other-region" };
+    let sent = metrics::counter!("hearth_mesh_sent_bytes_total", "to" => to);
+    let mut counted = 0;
     loop {
         tokio::select! {
             stream = connection.accept_bi() => {
@@ -79,7 +82,10 @@ pub(crate) async fn serve(ctx: Arc<NodeContext>, link: Arc<Link>, control: Chann
                 }
             }
             _ = ticks.tick() => {
-                check_health(&ctx, &link, &mut silence);
+                let stats = connection.stats();
+                sent.increment(stats.udp_tx.bytes - counted);
+                counted = stats.udp_tx.bytes;
+                check_health(&ctx, &link, silence.silence(stats.udp_rx.datagrams, Instant::now()));
                 let changed = changes.has_changed().unwrap_or(false);
                 if changed || beats.is_multiple_of(CHECKS_PER_REPORT) {
                     changes.mark_unchanged();
@@ -124,9 +130,7 @@ async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool
     true
 }
 
-fn check_health(ctx: &NodeContext, link: &Link, silence: &mut SilenceClock) {
-    let datagrams = link.connection.stats().udp_rx.datagrams;
-    let silence = silence.silence(datagrams, Instant::now());
+fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
     link.set_heard_lately(silence < 2 * ctx.timings.keep_alive);
     let healthy = silence < ctx.timings.link_silent;
     if link.set_healthy(healthy) != healthy {

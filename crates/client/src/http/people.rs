@@ -2,6 +2,7 @@
 
 use ::http::Method;
 use wire::ConversationId;
+use wire::client::http::LimitsResponse;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
     UserPayload, UsersResponse,
@@ -16,6 +17,14 @@ impl Http {
     /// [`HttpError`].
     pub async fn me(&self) -> Result<MePayload, HttpError> {
         self.get("/v1/users/me").await
+    }
+
+    /// How much the user may ask.
+    ///
+    /// # Errors
+    /// [`HttpError`].
+    pub async fn limits(&self) -> Result<LimitsResponse, HttpError> {
+        self.get("/v1/limits").await
     }
 
     /// Changes any part of the user's own profile and settings.

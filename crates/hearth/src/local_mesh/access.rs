@@ -140,7 +140,7 @@ impl Endpoints for EdgesFrom {
 }
 
 /// The authority that vouches for the edges.
-fn trust(mesh: &LocalMesh) -> anyhow::Result<Trust> {
+pub(crate) fn trust(mesh: &LocalMesh) -> anyhow::Result<Trust> {
     let Some(ca) = &mesh.ca else { return Ok(Trust::system()) };
     let name = ca.display();
     let pem = std::fs::read_to_string(ca).with_context(|| format!("cannot read {name}"))?;

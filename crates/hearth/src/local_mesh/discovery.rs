@@ -21,6 +21,10 @@ pub(crate) struct DataDir {
 }
 
 impl DataDir {
+    pub(crate) fn is_given(&self) -> bool {
+        self.dir.is_some()
+    }
+
     /// The folder: as given, or the default of the platform.
     ///
     /// # Errors

@@ -29,6 +29,7 @@ use store::embedded::{Finding, OpenReport};
 use wire::{NodeId, NodeRole, RegionId};
 
 use self::data::Data;
+pub(crate) use self::data::world_text;
 use self::material::{How, Material};
 use self::region::Region;
 use crate::assembly::{Node, panic_trouble};
@@ -84,6 +85,9 @@ pub(crate) struct Options {
     /// Print one JSON line when ready, and nothing else on stdout
     #[arg(long)]
     json: bool,
+    /// End when stdin closes: for the program that has started this one
+    #[arg(long, hide = true)]
+    supervised: bool,
 }
 
 /// The mesh that runs.
@@ -101,6 +105,12 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
     // Before anything is touched. From here on a signal ends it in order, also while it starts.
     let mut signals = control.block_on(async { Signals::listen() }).context("signals")?;
+    if options.supervised {
+        control.spawn_blocking(|| {
+            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+            signal_hook::low_level::raise(signal_hook::consts::SIGTERM)
+        });
+    }
     ::node::telemetry::init(
         ::node::telemetry::LogFormat::Text,
         if options.json { "warn" } else { "error" },

@@ -118,6 +118,10 @@ pub const METRICS: &[(&str, &str)] = &[
     ),
     ("hearth_media_removed_total", "Files removed because nothing used them"),
     ("hearth_media_storage_errors_total", "Failed requests to a bucket or to the media folder"),
+    (
+        "hearth_mesh_sent_bytes_total",
+        "Bytes of QUIC packets sent to other nodes, by whether they left the region",
+    ),
     ("hearth_moderation_reports_total", "Reports of users that were accepted, repeats included"),
     (
         "hearth_moderation_unchecked_total",

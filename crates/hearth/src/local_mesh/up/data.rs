@@ -140,7 +140,7 @@ fn private_folder(dir: &Path) -> std::io::Result<()> {
 }
 
 /// A path, or the name of a world that comes with the program.
-fn world_text(path: &Path) -> anyhow::Result<String> {
+pub(crate) fn world_text(path: &Path) -> anyhow::Result<String> {
     match fs::read_to_string(path) {
         Ok(text) => Ok(text),
         Err(error) => {

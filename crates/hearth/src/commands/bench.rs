@@ -1,0 +1,164 @@
+//! `hearth bench`: a mesh measured from outside, each figure beside a control of the same run.
+//!
+//! | module | in the order of a run |
+//! |---|---|
+//! | [`options`] | what to measure, and where |
+//! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
+//! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
+//! | [`control`], [`path`] | the controls: a bare server, and the round trips of the way |
+//! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`] | the benchmarks |
+//! | [`crowd`] | the many sessions of `idle` and `storm` |
+//! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
+//! | [`doubts`] | when a run is not to be trusted |
+//! | [`progress`], [`report`] | what is shown during a run, and after it |
+
+mod admin;
+mod control;
+mod crowd;
+mod doubts;
+mod failover;
+mod fanout;
+mod idle;
+mod latency;
+mod load;
+mod options;
+mod pacer;
+mod path;
+mod presence;
+mod progress;
+mod report;
+mod samples;
+mod sessions;
+mod storm;
+mod target;
+mod throughput;
+mod usage;
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use tokio_util::sync::CancellationToken;
+
+pub(crate) use self::options::Options;
+use self::options::{Bench, Command, Common};
+use self::progress::Progress;
+use self::report::Report;
+use self::target::Source;
+use crate::interrupt::{Interrupted, Interrupts};
+use crate::out;
+
+/// After Ctrl-C a benchmark has this long to put its figures into the report.
+const WIND_UP: Duration = Duration::from_secs(3);
+
+/// What every benchmark works with.
+struct Run<'a> {
+    common: &'a Common,
+    progress: Progress,
+    /// Cancelled by Ctrl-C: loads end, and their figures so far are reported.
+    stop: CancellationToken,
+}
+
+impl Run<'_> {
+    /// The same run, for loads that are too small to be shown.
+    fn quietly(&self) -> Self {
+        Self { common: self.common, progress: Progress::none(), stop: self.stop.clone() }
+    }
+}
+
+/// Measures and reports.
+///
+/// # Errors
+/// When the mesh cannot be reached or refuses the set-up, or the report cannot be written. A run
+/// that is not to be trusted is no error: its report says so.
+pub(crate) fn run(options: Options) -> anyhow::Result<()> {
+    let bench = match options.command {
+        Command::Control(options) => return control::server::run(&options),
+        Command::Bench(bench) => bench,
+    };
+    // One thread, so that the generator takes one core at most and its saturation is one number.
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let outcome = runtime.block_on(Box::pin(measure_and_report(&bench)));
+    runtime.shutdown_background();
+    outcome
+}
+
+async fn measure_and_report(bench: &Bench) -> anyhow::Result<()> {
+    let common = bench.common();
+    if let Some(file) = &common.report {
+        // Found out now, and not after the minutes of the run.
+        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+        tempfile::tempfile_in(folder.unwrap_or(".".as_ref()))
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    let signals = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
+    let mut interrupts = Interrupts::listen(&signals)?;
+    let run = Run { common, progress: Progress::new(), stop: CancellationToken::new() };
+    let mut report = Report::new(bench.name());
+    let mut outage = None;
+    let outcome = {
+        let mut measuring = Box::pin(measure(bench, &run, &mut report, &mut outage));
+        tokio::select! {
+            outcome = &mut measuring => outcome,
+            signal = interrupts.next() => {
+                run.stop.cancel();
+                // The signal is the reason for whatever fails now.
+                let _ = tokio::time::timeout(WIND_UP, measuring).await;
+                Err(signal.into())
+            }
+        }
+    };
+    let restored = match outage {
+        Some(outage) => outage.restore(&run).await,
+        None => Ok(()),
+    };
+    run.progress.finish();
+    if let Err(error) = &outcome {
+        if report.is_empty() && !error.is::<Interrupted>() {
+            return outcome;
+        }
+        report.doubt(Some(format!("the run did not finish: {error:#}")));
+    }
+    report.doubt(doubts::of_memory(usage::machine_memory()));
+    write(common, &report)?;
+    outcome.and(restored)
+}
+
+async fn measure(
+    bench: &Bench,
+    run: &Run<'_>,
+    report: &mut Report,
+    outage: &mut Option<failover::Outage>,
+) -> anyhow::Result<()> {
+    let source = Source::choose(run.common, bench.needs()).await?;
+    for tls in source.transports() {
+        run.progress.step(source.opening());
+        let target = source.open(tls).await?;
+        report.describe(&target, run.common);
+        match bench {
+            Bench::Latency(_) => latency::run(run, &target, report).await?,
+            Bench::Throughput(options) => throughput::run(run, options, &target, report).await?,
+            Bench::Fanout(options) => fanout::run(run, options, &target, report).await?,
+            Bench::Idle(options) => idle::run(run, options, &target, report).await?,
+            Bench::Storm(options) => storm::run(run, options, &target, report).await?,
+            Bench::Presence(_) => presence::run(run, &target, report).await?,
+            Bench::Failover(options) => {
+                failover::run(run, options, &target, report, outage).await?
+            }
+        }
+    }
+    Ok(())
+}
+
+fn write(common: &Common, report: &Report) -> anyhow::Result<()> {
+    if common.json {
+        out::json(report)?;
+    } else {
+        out::line(report.text())?;
+    }
+    if let Some(file) = &common.report {
+        std::fs::write(file, report.html()?)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+        out::note(format_args!("The report is in {}", file.display()));
+    }
+    Ok(())
+}

@@ -1,0 +1,99 @@
+//! Many sessions at one edge, of users who are in conversations: what `idle` and `storm` measure.
+
+use std::ops::Range;
+use std::time::Duration;
+
+use anyhow::bail;
+use serde_json::{Map, Value, json};
+
+use super::load::{Flow, Load, Pace, Sends};
+use super::options;
+use super::report::Report;
+use super::sessions::{Login, Sessions};
+use super::target::{Group, Target};
+use super::{Run, doubts};
+
+const SESSIONS: usize = 5_000;
+/// Of each group.
+const MEMBERS: usize = 50;
+
+pub(super) struct Crowd {
+    /// One for each session.
+    pub(super) logins: Vec<Login>,
+    pub(super) users: usize,
+    pub(super) conversations: usize,
+    /// For each [`MEMBERS`] users: their conversations, as `sync` names them.
+    cursors: Vec<Value>,
+}
+
+impl Crowd {
+    /// Makes the groups; it opens no session.
+    pub(super) async fn gather(
+        run: &Run<'_>,
+        options: &options::Crowd,
+        conversations: u16,
+        target: &Target,
+        report: &mut Report,
+    ) -> anyhow::Result<Self> {
+        let tenant = target.tenant();
+        let sessions = run.common.receivers_or(run.common.senders_or(SESSIONS));
+        let users = sessions.div_ceil(options.devices.into());
+        if tenant.distinct(users) < users {
+            bail!("{sessions} sessions need {users} tokens: give more, or lower --receivers");
+        }
+        let conversations = usize::from(options.conversations.unwrap_or(conversations));
+        report.load(
+            json!({"sessions": sessions, "users": users, "conversations_per_user": conversations}),
+        );
+        run.progress.step(&format!("putting {users} users into {conversations} groups each"));
+        let mut groups = Vec::new();
+        for first in (0..users).step_by(MEMBERS) {
+            let (members, durability) = (first..users.min(first + MEMBERS), tenant.strongest());
+            let owners = members.clone().cycle().take(conversations);
+            groups.extend(owners.map(|owner| Group {
+                home: 0,
+                durability,
+                owner,
+                members: members.clone(),
+            }));
+        }
+        let ids = tenant.groups(&groups).await?;
+        let cursors = (0..users.div_ceil(MEMBERS)).map(|at| {
+            let theirs = &ids[at * conversations..][..conversations];
+            Map::from_iter(theirs.iter().map(|id| (id.to_string(), json!(0)))).into()
+        });
+        let of_users: Vec<_> = (0..users).map(|user| tenant.login(user, 0)).collect();
+        let logins = of_users.iter().cycle().take(sessions).cloned().collect();
+        Ok(Self { logins, users, conversations, cursors: cursors.collect() })
+    }
+
+    /// Each of these sessions catches up: by `resume` if there are tickets, and else by `sync`.
+    /// Returns what was not served.
+    pub(super) async fn sync(
+        &self,
+        run: &Run<'_>,
+        sessions: &mut Sessions,
+        which: Range<usize>,
+        tickets: Option<&[String]>,
+    ) -> Option<String> {
+        let flow = |session: usize| {
+            let after = &self.cursors[session % self.users / MEMBERS];
+            let sends = match tickets {
+                Some(tickets) => {
+                    let ticket = &tickets[session];
+                    Sends::Requests("resume", format!(r#"{{"ticket":"{ticket}","after":{after}}}"#))
+                }
+                None => Sends::Requests("sync", format!(r#"{{"after":{after}}}"#)),
+            };
+            Flow { session, sends, receivers: 0 }
+        };
+        let (flows, name) = (which.map(flow).collect::<Vec<_>>(), "sessions catch up");
+        let (warm_up, duration) = (Duration::ZERO, Duration::ZERO);
+        let load = Load { name, flows: &flows, pace: Pace::Once, warm_up, duration };
+        doubts::of_service(name, &load.run(run, sessions, drop).await)
+    }
+}
+
+pub(super) fn transport(target: &Target) -> &'static str {
+    if target.tenant().is_tls() { "tls" } else { "plain" }
+}

@@ -1,0 +1,160 @@
+//! `fanout`: one sender, and many receivers in all regions. The control is a loop that writes the
+//! same bytes to as many sockets, one message at a time and without a disk.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::admin::Traffic;
+use super::control::{BareServer, server};
+use super::load::{Flow, Load, Outcome, Pace, Sends};
+use super::options::Fanout;
+use super::report::{Column, Plot, Report};
+use super::samples::{Samples, ratio, spread};
+use super::sessions::{Role, Sessions};
+use super::target::{Group, Target};
+use super::usage::Meter;
+use super::{Run, doubts};
+
+const RECEIVERS: usize = 1_000;
+const SECONDS: f64 = 6.0;
+const ROUNDS: u32 = 3;
+const WARM_UP: Duration = Duration::from_millis(500);
+/// A closed loop sends up to this many a second.
+const CLOSED_RATE_MAX: f64 = 20_000.0;
+/// Beyond so many receivers, users have several sessions.
+const MEMBERS_MAX: usize = wire::limits::GROUP_MEMBERS / 2;
+
+const COLUMNS: &[Column] = &[
+    ("receivers", "receivers"),
+    ("regions", "regions"),
+    ("ratio", "ratio"),
+    ("deliveries_per_s", "deliveries/s"),
+    ("control_deliveries_per_s", "control/s"),
+    ("p50_ms", "last p50 ms"),
+    ("p99_ms", "last p99 ms"),
+    ("control_p50_ms", "control p50"),
+    ("spread_p50_ms", "first to last"),
+    ("cpu_us", "CPU us"),
+    ("control_cpu_us", "control"),
+    ("crossings", "crossings"),
+    ("bytes_per_crossing", "B a crossing"),
+];
+
+struct Round {
+    outcome: Outcome,
+    deliveries: Samples,
+    /// For one delivery.
+    cpu_us: Option<f64>,
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &Fanout,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let tenant = target.tenant();
+    let receivers = run.common.receivers_or(RECEIVERS);
+    let senders = run.common.senders_or(tenant.senders_for(run.common.rate.unwrap_or(1.0)));
+    let limit = Some(tenant.rate_of(senders)).filter(|allowed| *allowed < CLOSED_RATE_MAX);
+    let (rate, window) = (run.common.rate.or(limit), usize::from(options.window));
+    let pace = rate.map_or(Pace::Closed { window }, |rate| Pace::Open { rate });
+    let duration = run.common.duration_or(SECONDS);
+    report.load(json!({
+        "senders": senders, "receivers": receivers, "seconds": duration.as_secs_f64(),
+        "rate": rate, "window": rate.is_none().then_some(window),
+    }));
+
+    run.progress.step("making the group and its sessions");
+    let members = 0..senders + receivers.min(MEMBERS_MAX);
+    let group = Group { home: 0, durability: tenant.strongest(), owner: 0, members };
+    let id = tenant.groups(&[group]).await?[0].to_string();
+    let (mut ours, mut theirs) = (Sessions::new(), Sessions::new());
+    let logins: Vec<_> = (0..senders).map(|user| tenant.login(user, 0)).collect();
+    ours.open(&tenant.trust, &logins, Role::Sender).await?;
+    let login = |n| tenant.login(senders + n % MEMBERS_MAX, tenant.region_of(n));
+    ours.open(&tenant.trust, &(0..receivers).map(login).collect::<Vec<_>>(), Role::Receiver)
+        .await?;
+    let bare = BareServer::start(run, target).await?;
+    bare.open(&mut theirs, senders, Role::Sender).await?;
+    bare.open(&mut theirs, receivers, Role::Receiver).await?;
+
+    let flows = |to: &str| -> Vec<_> {
+        let flow = |session| Flow { session, sends: Sends::Messages(to.into()), receivers };
+        (0..senders).map(flow).collect()
+    };
+    let (our_flows, their_flows) = (flows(&id), flows(server::EVERYBODY));
+    let hearth = Load {
+        name: "hearth",
+        flows: &our_flows,
+        pace,
+        warm_up: WARM_UP,
+        duration: duration / ROUNDS,
+    };
+    let control = Load { name: "control", flows: &their_flows, ..hearth };
+    let (mut rounds, before) = (Vec::new(), target.admins.traffic().await);
+    while rounds.len() < ROUNDS as usize && !run.stop.is_cancelled() {
+        let control = round(run, &control, &mut theirs, Some(bare.pid())).await;
+        rounds.push((round(run, &hearth, &mut ours, target.pid()).await, control));
+    }
+    let sent = rounds.iter().map(|(ours, _)| ours.outcome.sent).sum();
+    let traffic = Traffic::each(target.admins.traffic().await, before, sent);
+    report.note(match rate {
+        Some(_) => "Messages were sent by the clock. The ratio is the control's time to its last receiver, over Hearth's.",
+        None => "The ratio is deliveries a second, over those of a raw send loop. CPU is for one delivery.",
+    });
+    tell(report, rounds, traffic, receivers, tenant.regions.len());
+    Ok(())
+}
+
+async fn round(run: &Run<'_>, load: &Load<'_>, sessions: &mut Sessions, pid: Option<u32>) -> Round {
+    let (meter, mut deliveries) = (Meter::start(pid), Samples::default());
+    let outcome = load.run(run, sessions, |sample| {
+        if sample.receiver.is_some() {
+            deliveries.record(sample.took);
+        }
+    });
+    let outcome = outcome.await;
+    let [cpu_us, ..] = meter.micros_each(outcome.sent * load.flows[0].receivers as u64);
+    Round { outcome, deliveries, cpu_us }
+}
+
+/// Reports the round with the median ratio.
+fn tell(
+    report: &mut Report,
+    mut rounds: Vec<(Round, Round)>,
+    traffic: Option<Traffic>,
+    receivers: usize,
+    regions: usize,
+) {
+    // In a closed loop this is the ratio of the rates (Little's law).
+    let speed = |(ours, control): &(Round, Round)| {
+        ratio(control.outcome.complete.mean(), ours.outcome.complete.mean())
+    };
+    rounds.retain(|round| speed(round).is_some());
+    let controls: Vec<_> = rounds.iter().filter_map(|(_, it)| it.outcome.complete.p50()).collect();
+    report.control_spread(spread(&controls));
+    report.doubt(doubts::of_samples(rounds.iter().map(|(it, _)| it.outcome.complete.len()).sum()));
+    rounds.iter().for_each(|(ours, _)| report.doubt(doubts::of_service("hearth", &ours.outcome)));
+    rounds.sort_by(|a, b| speed(a).partial_cmp(&speed(b)).expect("no ratio is NaN"));
+    let Some(median @ (ours, control)) = rounds.get(rounds.len() / 2) else { return };
+    report.check("hearth", &ours.outcome);
+    report.check("the control", &control.outcome);
+    let row = json!({
+        "receivers": receivers, "regions": regions, "n": ours.outcome.complete.len(),
+        "ratio": speed(median),
+        "deliveries_per_s": ours.outcome.rate() * receivers as f64,
+        "control_deliveries_per_s": control.outcome.rate() * receivers as f64,
+        "p50_ms": ours.outcome.complete.p50(), "p99_ms": ours.outcome.complete.p99(),
+        "control_p50_ms": control.outcome.complete.p50(),
+        "spread_p50_ms": ours.outcome.spread.p50(), "spread_p99_ms": ours.outcome.spread.p99(),
+        "control_spread_p50_ms": control.outcome.spread.p50(),
+        "cpu_us": ours.cpu_us, "control_cpu_us": control.cpu_us,
+        "crossings": traffic.map(|it| it.crossings),
+        "bytes_per_crossing": traffic.and_then(|it| ratio(Some(it.bytes_across), Some(it.crossings))),
+    });
+    report.row(COLUMNS, row);
+    let curves = [("hearth", &ours.deliveries), ("control", &control.deliveries)];
+    report.plots.push(Plot::of_percentiles("Send to deliver, all receivers", curves.into_iter()));
+}

@@ -1,0 +1,143 @@
+//! `idle`: the memory of a session that has caught up and says nothing.
+//!
+//! Sessions are opened in batches. The first batch also pays for all that is needed once, and may
+//! fit into memory that the set-up has freed. So only the growth after it counts.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::control::BareServer;
+use super::crowd::{self, Crowd};
+use super::report::{Column, Plot, Report};
+use super::samples::ratio;
+use super::sessions::{Role, Sessions};
+use super::target::Target;
+use super::{Run, options, usage};
+
+const CONVERSATIONS: u16 = 20;
+const BATCHES: usize = 5;
+/// Sessions that catch up at once. More would measure the buffers of a storm, not idle sessions.
+const AT_ONCE: usize = 50;
+/// Memory has settled when it moves by less than so many KiB for so long.
+const STILL: (f64, Duration) = (64.0, Duration::from_millis(1_200));
+const SETTLE_MAX: Duration = Duration::from_secs(5);
+/// Fewer are lost in the allocator's steps.
+const SESSIONS_MIN: usize = 1_000;
+const KIB_PER_GIB: f64 = 1024.0 * 1024.0;
+
+const COLUMNS: &[Column] = &[
+    ("transport", "transport"),
+    ("sessions", "sessions"),
+    ("conversations", "conversations"),
+    ("ratio", "ratio"),
+    ("user_kib", "process KiB"),
+    ("control_user_kib", "control KiB"),
+    ("kernel_kib", "kernel KiB"),
+    ("control_kernel_kib", "control KiB"),
+    ("sessions_per_gib", "sessions a GiB"),
+];
+
+/// After a batch.
+#[derive(Clone, Copy)]
+struct Reading {
+    sessions: f64,
+    process_kib: f64,
+    kernel_kib: f64,
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &options::Crowd,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let pid = target
+        .pid()
+        .context("idle reads the memory of the mesh, so that must run on this machine")?;
+    let crowd = Crowd::gather(run, options, CONVERSATIONS, target, report).await?;
+    let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
+    let bare = BareServer::start(run, target).await?;
+    let (mut sessions, mut theirs) = (Sessions::new(), Sessions::new());
+    let (mut ours, mut control) = (Vec::new(), Vec::new());
+    let (quiet, mut open) = (run.quietly(), 0);
+    for batch in crowd.logins.chunks(count.div_ceil(BATCHES)) {
+        open += batch.len();
+        run.progress.step(&format!("{open} of {count} sessions"));
+        let before = usage::kernel_kib();
+        for some in batch.chunks(AT_ONCE) {
+            let opened = sessions.open(trust, some, Role::Sender).await?;
+            report.doubt(crowd.sync(&quiet, &mut sessions, opened, None).await);
+        }
+        ours.extend(Reading::take(pid, open, before, ours.last()).await);
+        let before = usage::kernel_kib();
+        let opened = bare.open(&mut theirs, batch.len(), Role::Sender).await?;
+        report.doubt(crowd.sync(&quiet, &mut theirs, opened, None).await);
+        control.extend(Reading::take(bare.pid(), open, before, control.last()).await);
+        if run.stop.is_cancelled() {
+            break;
+        }
+    }
+    let few =
+        format!("too few samples: {open} sessions, and it needs {SESSIONS_MIN}; raise --receivers");
+    report.doubt((open < SESSIONS_MIN).then_some(few));
+    let (user_kib, kernel_kib) =
+        (slope(&ours, |it| it.process_kib), slope(&ours, |it| it.kernel_kib));
+    let shrank = user_kib.is_none_or(|kib| kib <= 0.0);
+    report.doubt(shrank.then(|| "the memory of the mesh did not grow with its sessions".into()));
+    let control_kib = slope(&control, |it| it.process_kib);
+    let row = json!({
+        "transport": crowd::transport(target), "sessions": open, "users": crowd.users,
+        "conversations": crowd.conversations, "ratio": ratio(user_kib, control_kib),
+        "user_kib": user_kib, "control_user_kib": control_kib,
+        "kernel_kib": kernel_kib, "control_kernel_kib": slope(&control, |it| it.kernel_kib),
+        "sessions_per_gib": ratio(Some(KIB_PER_GIB), user_kib.zip(kernel_kib).map(|(a, b)| a + b)),
+    });
+    report.row(COLUMNS, row);
+    report.note("The control is a bare WebSocket server with the same library. The kernel's share is half of what the whole machine grew by: both ends of each socket are on it.");
+    let title = format!("Growth of the process, {}", crowd::transport(target));
+    let plot = Plot::new(&title, "sessions", "MiB");
+    report.plots.push(plot.line("hearth", growth(&ours)).line("control", growth(&control)));
+    Ok(())
+}
+
+impl Reading {
+    /// The kernel's figure sums up what it grew by during this server's own batches.
+    async fn take(
+        pid: u32,
+        sessions: usize,
+        kernel_before: Option<f64>,
+        last: Option<&Self>,
+    ) -> Option<Self> {
+        let process_kib = settled(pid).await?;
+        let grown = (usage::kernel_kib()? - kernel_before?) / 2.0;
+        let kernel_kib = last.map_or(0.0, |last| last.kernel_kib) + grown;
+        Some(Self { sessions: sessions as f64, process_kib, kernel_kib })
+    }
+}
+
+async fn settled(pid: u32) -> Option<f64> {
+    let begun = Instant::now();
+    let (mut last, mut since) = (usage::resident_kib(pid)?, begun);
+    while since.elapsed() < STILL.1 && begun.elapsed() < SETTLE_MAX {
+        sleep(Duration::from_millis(100)).await;
+        let now = usage::resident_kib(pid)?;
+        if (now - last).abs() > STILL.0 {
+            (last, since) = (now, Instant::now());
+        }
+    }
+    usage::resident_kib(pid)
+}
+
+/// KiB a session, from the first reading to the last.
+fn slope(readings: &[Reading], figure: fn(&Reading) -> f64) -> Option<f64> {
+    let (first, last) = (readings.first()?, readings.last()?);
+    ratio(Some(figure(last) - figure(first)), Some(last.sessions - first.sessions))
+}
+
+fn growth(readings: &[Reading]) -> Vec<(f64, f64)> {
+    let mib = |it: &Reading| (it.process_kib - readings[0].process_kib) / 1024.0;
+    readings.iter().map(|it| (it.sessions, mib(it))).collect()
+}

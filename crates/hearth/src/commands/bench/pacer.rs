@@ -1,0 +1,73 @@
+//! The clock of an open loop. Timers of the runtime round to a millisecond, so a thread keeps it.
+
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use tokio::sync::Notify;
+
+/// At high rates one tick serves several sends: a wake costs more than it is worth.
+const TICK_MIN: Duration = Duration::from_micros(250);
+/// The thread notices within this that nobody listens any more.
+const NAP_MAX: Duration = Duration::from_millis(100);
+
+/// Send number `n` is due at `start + n / rate`, whatever became of those before it.
+pub(super) struct Pacer {
+    schedule: Schedule,
+    taken: u64,
+    tick: Arc<Notify>,
+}
+
+#[derive(Clone, Copy)]
+struct Schedule {
+    start: Instant,
+    rate: f64,
+}
+
+impl Schedule {
+    fn due(self, n: u64) -> Instant {
+        self.start + Duration::from_secs_f64(n as f64 / self.rate)
+    }
+
+    fn first_after(self, now: Instant) -> Instant {
+        self.due(((now - self.start).as_secs_f64() * self.rate) as u64 + 1)
+    }
+}
+
+impl Pacer {
+    pub(super) fn start(start: Instant, rate: f64) -> Self {
+        let (schedule, tick) = (Schedule { start, rate }, Arc::new(Notify::new()));
+        let listener = Arc::downgrade(&tick);
+        tokio::task::spawn_blocking(move || {
+            while let Some(()) = listener.upgrade().map(|tick| tick.notify_one()) {
+                let now = Instant::now();
+                let nap = schedule.first_after(now).saturating_duration_since(now);
+                std::thread::park_timeout(nap.clamp(TICK_MIN, NAP_MAX));
+            }
+        });
+        Self { schedule, taken: 0, tick }
+    }
+
+    /// Waits until the next send is due, and says when that was. Cancel safe.
+    pub(super) async fn next(&mut self) -> Instant {
+        let due = self.schedule.due(self.taken);
+        while Instant::now() < due {
+            self.tick.notified().await;
+        }
+        self.taken += 1;
+        due
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test]
+    async fn sends_that_a_stall_held_up_keep_their_due_times() {
+        let start = Instant::now() - Duration::from_secs(1);
+        let mut pacer = Pacer::start(start, 4.0);
+        for quarter in 0..6 {
+            assert_eq!(pacer.next().await - start, Duration::from_millis(250 * quarter));
+        }
+    }
+}

@@ -1,0 +1,108 @@
+//! `presence`: from a user's `presence.set` to the watchers in every region. The control is the way
+//! from one to the other.
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use serde_json::json;
+
+use super::load::{Flow, Load, Pace, Sends};
+use super::path::Survey;
+use super::report::{Column, Matrix, Plot, Report};
+use super::samples::{Samples, ratio};
+use super::sessions::{Role, Sessions};
+use super::target::Target;
+use super::{Run, doubts};
+
+const RATE: f64 = 50.0;
+const SECONDS: f64 = 15.0;
+/// Changes of one user in a second. The mesh damps those who change more than once a second.
+const RATE_PER_USER: f64 = 0.5;
+const WATCHED_MAX: usize = 1_000;
+/// A new session is announced after one second, and a new hub speaks after two.
+const SETTLE: Duration = Duration::from_millis(2_500);
+const WARM_UP: Duration = Duration::from_secs(1);
+/// For p99, beside one round trip (DESIGN.md 5).
+const BUDGET_MS: f64 = 250.0;
+
+const COLUMNS: &[Column] = &[
+    ("from", "from"),
+    ("to", "to"),
+    ("ratio_p50", "ratio"),
+    ("control_p50_ms", "control ms"),
+    ("p50_ms", "p50 ms"),
+    ("p99_ms", "p99 ms"),
+    ("budget_p99_ms", "budget"),
+    ("n", "n"),
+];
+
+pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> anyhow::Result<()> {
+    let (tenant, regions) = (target.tenant(), target.tenant().regions.len());
+    let needed = (run.common.rate.unwrap_or(RATE) / RATE_PER_USER).ceil() as usize;
+    let users = tenant.distinct(run.common.senders_or(needed).clamp(regions, WATCHED_MAX));
+    let rate = run.common.rate.unwrap_or(RATE).min(users as f64 * RATE_PER_USER);
+    let receivers = run.common.receivers_or(1).next_multiple_of(regions);
+    let duration = run.common.duration_or(SECONDS);
+    report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "users": users, "watchers": receivers}));
+    let watchers = users.next_multiple_of(regions);
+    anyhow::ensure!(
+        tenant.distinct(watchers + receivers) == watchers + receivers,
+        "presence needs a token for each sender and each watcher: give more, or lower --senders"
+    );
+
+    run.progress.step("opening sessions and watches");
+    let mut sessions = Sessions::new();
+    let logins = tenant.logins(watchers..watchers + receivers);
+    let watching = sessions.open(&tenant.trust, &logins, Role::Receiver).await?;
+    let changing = sessions.open(&tenant.trust, &tenant.logins(0..users), Role::Sender).await?;
+    let ids: Vec<_> = (0..users).map(|user| tenant.user_id(user)).collect();
+    let watch = json!({"type": "presence.watch", "payload": {"user_ids": ids}}).to_string();
+    anyhow::ensure!(
+        watching.clone().all(|it| sessions.send(it, watch.clone())),
+        "a watcher is gone"
+    );
+    tokio::time::sleep(SETTLE).await;
+    // Its pings also pass over what the watchers have heard so far.
+    let survey = Survey::new(target, watching).await?;
+    let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
+
+    let flow = |(session, id)| Flow { session, sends: Sends::Presence(id), receivers };
+    let flows: Vec<_> = changing.zip(ids).map(flow).collect();
+    let mut times = vec![vec![Samples::default(); regions]; regions];
+    let load = Load {
+        name: "presence",
+        flows: &flows,
+        pace: Pace::Open { rate },
+        warm_up: WARM_UP,
+        duration,
+    };
+    let outcome = load.run(run, &mut sessions, |sample| {
+        if let Some(watcher) = sample.receiver {
+            times[tenant.region_of(sample.flow)][tenant.region_of(watcher)].record(sample.took);
+        }
+    });
+    let outcome = outcome.await;
+    let after = survey.measure(run, &mut sessions).await;
+    report.control_spread(after.as_ref().map(|after| before.spread(after)));
+    report.check("presence", &outcome);
+    report.doubt(times.iter().flatten().map(Samples::len).min().and_then(doubts::of_samples));
+    report.note("A ratio is p50 over the way from one client to the other. The budget of p99 is one round trip and 250 ms.");
+
+    let path = after.map_or(before.clone(), |after| before.min(&after));
+    let mut matrix = Matrix::new("A change of presence".into(), tenant);
+    for (from, to) in (0..regions).flat_map(|from| (0..regions).map(move |to| (from, to))) {
+        let (times, control) = (&times[from][to], Some(path.direct(from, to)));
+        matrix.set(from, to, times.p50(), control);
+        let row = json!({
+            "from": tenant.regions[from].name, "to": tenant.regions[to].name, "n": times.len(),
+            "p50_ms": times.p50(), "p99_ms": times.p99(), "p999_ms": times.at(0.999),
+            "control_p50_ms": control, "ratio_p50": ratio(times.p50(), control),
+            "budget_p99_ms": path.round_trip(from, to) + BUDGET_MS,
+        });
+        report.row(COLUMNS, row);
+    }
+    report.matrices.push(matrix);
+    let last = [("the last watcher", &outcome.complete)];
+    report.plots.push(Plot::of_percentiles("From a change to its watchers", last.into_iter()));
+    Ok(())
+}

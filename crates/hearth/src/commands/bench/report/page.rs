@@ -1,0 +1,125 @@
+//! The report as one HTML file: no script, and nothing from the network.
+
+use std::fmt::Write as _;
+
+use super::super::samples::ratio;
+use super::super::target::Tenant;
+use super::plot::{COLOURS, Plot};
+use super::{Report, number};
+
+const STYLE: &str = include_str!("page.css");
+/// The bounds of the heat map's colours, as ratios. The first is the budget (DESIGN.md 5).
+const HEAT: [f64; 3] = [1.05, 1.25, 2.0];
+
+/// From each region to each: p50 and its control, milliseconds.
+pub(crate) struct Matrix {
+    title: String,
+    regions: Vec<String>,
+    cells: Vec<Vec<(Option<f64>, Option<f64>)>>,
+}
+
+impl Matrix {
+    pub(crate) fn new(title: String, tenant: &Tenant) -> Self {
+        let regions: Vec<_> = tenant.regions.iter().map(|region| region.name.clone()).collect();
+        let cells = vec![vec![(None, None); regions.len()]; regions.len()];
+        Self { title, regions, cells }
+    }
+
+    pub(crate) fn set(&mut self, from: usize, to: usize, p50: Option<f64>, control: Option<f64>) {
+        self.cells[from][to] = (p50, control);
+    }
+
+    fn html(&self) -> String {
+        let heads = each(&self.regions, |to| format!("<th scope=col>{}</th>", escape(to)));
+        let rows = each(self.regions.iter().zip(&self.cells), |(from, cells)| {
+            let cells = each(cells, |&(p50, control)| match p50.zip(ratio(p50, control)) {
+                Some((ms, ratio)) => {
+                    let heat = HEAT.iter().filter(|bound| ratio > **bound).count();
+                    let ms = number(ms);
+                    format!("<td class=heat{heat}><strong>{ratio:.2}×</strong>{ms} ms</td>")
+                }
+                None => "<td>no sample</td>".into(),
+            });
+            format!("<tr><th scope=row>{}</th>{cells}</tr>", escape(from))
+        });
+        format!(
+            "<figure><figcaption>{}</figcaption><table class=matrix>\
+             <tr><td>from ↓ to →</td>{heads}</tr>{rows}</table></figure>",
+            escape(&self.title)
+        )
+    }
+}
+
+pub(super) fn render(report: &Report) -> anyhow::Result<String> {
+    let title = escape(&format!("hearth bench {}: {}", report.bench, report.world));
+    let mut page = format!(
+        "<!doctype html><html lang=en><meta charset=utf-8>\
+         <meta name=viewport content='width=device-width, initial-scale=1'>\
+         <link rel=icon href='data:,'><title>{title}</title><style>{STYLE}</style>\
+         <main><h1>{title}</h1><p class=quiet>{}</p>",
+        escape(&report.settings())
+    );
+    let (class, verdict) = match report.trusted {
+        true => ("trusted", "This run can be trusted."),
+        false => ("doubted", "Do not trust this run."),
+    };
+    let why = list(&report.why);
+    write!(page, "<div class='verdict {class}'><strong>{verdict}</strong>{why}</div>")?;
+    page += &list(&report.notes);
+    if !report.matrices.is_empty() {
+        let bounds = HEAT.iter().map(|bound| format!("up to {bound}×")).chain(["more".into()]);
+        let key = each(bounds.enumerate(), |(at, it)| format!("<span class=heat{at}>{it}</span>"));
+        let all = each(&report.matrices, Matrix::html);
+        write!(
+            page,
+            "<h2>p50 over its control</h2><p class=key>{key}</p><div class=cards>{all}</div>"
+        )?;
+    }
+    let plots = report.plots.iter().filter(|plot| !plot.lines.is_empty()).map(figure);
+    let plots = plots.collect::<anyhow::Result<String>>()?;
+    if !plots.is_empty() {
+        write!(page, "<h2>Curves</h2><div class='cards wide'>{plots}</div>")?;
+    }
+    let facts = each(&report.environment, |(name, fact)| format!("<dt>{name}<dd>{}", escape(fact)));
+    write!(
+        page,
+        "<h2>All rows</h2>{}<h2>Environment</h2><dl>{facts}</dl></main></html>",
+        table(report)
+    )?;
+    Ok(page)
+}
+
+fn figure(plot: &Plot) -> anyhow::Result<String> {
+    let key = each(plot.lines.iter().zip(COLOURS.iter().cycle()), |(line, colour)| {
+        let (red, green, blue, name) = (colour.0, colour.1, colour.2, escape(&line.name));
+        format!("<span style='border-color:rgb({red} {green} {blue})'>{name}</span>")
+    });
+    let (title, svg) = (escape(&plot.title), plot.svg()?);
+    Ok(format!("<figure><figcaption>{title}</figcaption>{svg}<p class=lines>{key}</p></figure>"))
+}
+
+fn table(report: &Report) -> String {
+    let class = |at: usize| if report.is_text(at) { " class=text" } else { "" };
+    let heads = each(report.columns.iter().enumerate(), |(at, (_, heading))| {
+        format!("<th scope=col{}>{heading}</th>", class(at))
+    });
+    let rows = each(report.cells(), |cells| {
+        let cell = |(at, cell): (_, &String)| format!("<td{}>{}</td>", class(at), escape(cell));
+        format!("<tr>{}</tr>", each(cells.iter().enumerate(), cell))
+    });
+    format!("<div class=rows tabindex=0><table><tr>{heads}</tr>{rows}</table></div>")
+}
+
+fn list(items: &[String]) -> String {
+    let items = each(items, |item| format!("<li>{}</li>", escape(item)));
+    if items.is_empty() { items } else { format!("<ul>{items}</ul>") }
+}
+
+fn each<T>(items: impl IntoIterator<Item = T>, html: impl FnMut(T) -> String) -> String {
+    items.into_iter().map(html).collect()
+}
+
+/// For text between tags; no foreign text goes into an attribute.
+fn escape(text: &str) -> String {
+    text.replace('&', "&amp;").replace('<', "&lt;").replace('>', "&gt;")
+}

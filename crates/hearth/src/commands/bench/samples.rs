@@ -1,0 +1,93 @@
+//! Times, in an HDR histogram of three digits; and the little statistics that rounds need.
+
+use std::time::Duration;
+
+use hdrhistogram::Histogram;
+
+/// Where the curve of percentiles has its points: the number of nines, in tenths.
+const CURVE_POINTS: u8 = 40;
+
+#[derive(Clone)]
+pub(super) struct Samples(Histogram<u64>);
+
+impl Default for Samples {
+    fn default() -> Self {
+        Self(Histogram::new(3).expect("three digits are allowed"))
+    }
+}
+
+impl Samples {
+    pub(super) fn record(&mut self, took: Duration) {
+        let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
+        self.0.record(micros).expect("the histogram grows");
+    }
+
+    pub(super) fn add(&mut self, other: &Self) {
+        self.0.add(&other.0).expect("the histogram grows");
+    }
+
+    pub(super) fn len(&self) -> u64 {
+        self.0.len()
+    }
+
+    /// Milliseconds; none without samples.
+    pub(super) fn at(&self, quantile: f64) -> Option<f64> {
+        (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
+    }
+
+    pub(super) fn p50(&self) -> Option<f64> {
+        self.at(0.5)
+    }
+
+    pub(super) fn p99(&self) -> Option<f64> {
+        self.at(0.99)
+    }
+
+    pub(super) fn mean(&self) -> Option<f64> {
+        (!self.0.is_empty()).then(|| self.0.mean() / 1e3)
+    }
+
+    /// Nines of the percentile and milliseconds, as far as there are samples for them.
+    pub(super) fn curve(&self) -> Vec<(f64, f64)> {
+        let nines = (0..=CURVE_POINTS).map(|tenths| f64::from(tenths) / 10.0);
+        let known = nines.take_while(|nines| 10_f64.powf(*nines) <= self.len() as f64);
+        known.filter_map(|nines| Some((nines, self.at(1.0 - 10_f64.powf(-nines))?))).collect()
+    }
+}
+
+pub(super) fn ratio(figure: Option<f64>, control: Option<f64>) -> Option<f64> {
+    Some(figure? / control.filter(|control| *control > 0.0)?)
+}
+
+pub(super) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+    let mut values: Vec<_> = values.into_iter().collect();
+    values.sort_by(f64::total_cmp);
+    values.get(values.len() / 2).copied()
+}
+
+/// The range of some rounds, as a share of their median; none for fewer than two.
+pub(super) fn spread(values: &[f64]) -> Option<f64> {
+    let low = values.iter().copied().reduce(f64::min).filter(|_| values.len() > 1)?;
+    let high = values.iter().copied().reduce(f64::max)?;
+    ratio(Some(high - low), median(values.iter().copied()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_curve_ends_where_its_samples_do() {
+        let mut samples = Samples::default();
+        assert_eq!((samples.p50(), samples.curve()), (None, Vec::new()));
+        (1..=100).for_each(|micros| samples.record(Duration::from_micros(10 * micros)));
+        assert_eq!(samples.p50(), Some(0.5));
+        assert_eq!(samples.curve().last(), Some(&(2.0, 0.99)));
+    }
+
+    #[test]
+    fn the_spread_of_rounds_is_their_range_over_their_median() {
+        assert_eq!(spread(&[9.0, 10.0, 14.0]), Some(0.5));
+        assert_eq!((spread(&[1.0]), spread(&[0.0, 0.0])), (None, None));
+    }
+}

@@ -1,0 +1,90 @@
+//! `storm`: all sessions of an edge are cut and come back at once. Each has its `hello`, and then
+//! resumes with its ticket. The control is a bare accept loop with the same upgrade.
+
+use std::time::Instant;
+
+use serde_json::json;
+
+use super::control::BareServer;
+use super::crowd::{self, Crowd};
+use super::report::{Column, Report};
+use super::samples::{median, ratio, spread};
+use super::sessions::{Role, Sessions};
+use super::target::Target;
+use super::usage::Meter;
+use super::{Run, doubts, options};
+
+const CONVERSATIONS: u16 = 1;
+const ROUNDS: usize = 3;
+
+const COLUMNS: &[Column] = &[
+    ("transport", "transport"),
+    ("sessions", "sessions"),
+    ("ratio", "ratio"),
+    ("back_ms", "all back, ms"),
+    ("control_back_ms", "control ms"),
+    ("resumed_ms", "all resumed, ms"),
+    ("refusals", "put off"),
+    ("cpu_us", "CPU us"),
+    ("control_cpu_us", "control"),
+];
+
+struct Round {
+    back_ms: f64,
+    resumed_ms: f64,
+    cpu_us: Option<f64>,
+    put_off: u64,
+    control_ms: f64,
+    control_cpu_us: Option<f64>,
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &options::Crowd,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let crowd = Crowd::gather(run, options, CONVERSATIONS, target, report).await?;
+    let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
+    let bare = BareServer::start(run, target).await?;
+    run.progress.step("opening the sessions");
+    let mut sessions = Sessions::new();
+    sessions.open(trust, &crowd.logins, Role::Sender).await?;
+    let (mut rounds, quiet) = (Vec::new(), run.quietly());
+    while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
+        run.progress.step(&format!("storm {} of {ROUNDS}", rounds.len() + 1));
+        let mut theirs = Sessions::new();
+        bare.open(&mut theirs, count, Role::Sender).await?;
+        let (meter, begun) = (Meter::start(Some(bare.pid())), Instant::now());
+        theirs.cut().await;
+        bare.open(&mut theirs, count, Role::Sender).await?;
+        let (control_ms, [control_cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
+
+        let (meter, begun) = (Meter::start(target.pid()), Instant::now());
+        let tickets = sessions.cut().await;
+        let back = sessions.open(trust, &crowd.logins, Role::Sender).await?;
+        let (back_ms, [cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
+        report.doubt(crowd.sync(&quiet, &mut sessions, back, Some(&tickets)).await);
+        let (resumed_ms, put_off) = (ms_since(begun), sessions.put_off);
+        rounds.push(Round { back_ms, resumed_ms, cpu_us, put_off, control_ms, control_cpu_us });
+        theirs.cut().await;
+    }
+    let typical = |figure: fn(&Round) -> Option<f64>| median(rounds.iter().filter_map(figure));
+    let row = json!({
+        "transport": crowd::transport(target), "sessions": count, "users": crowd.users,
+        "ratio": typical(|it| ratio(Some(it.back_ms), Some(it.control_ms))),
+        "back_ms": typical(|it| Some(it.back_ms)), "resumed_ms": typical(|it| Some(it.resumed_ms)),
+        "control_back_ms": typical(|it| Some(it.control_ms)),
+        "refusals": rounds.iter().map(|it| it.put_off).max(),
+        "cpu_us": typical(|it| it.cpu_us), "control_cpu_us": typical(|it| it.control_cpu_us),
+    });
+    report.row(COLUMNS, row);
+    report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));
+    report.doubt(doubts::of_samples(count as u64));
+    report.note("The ratio is the time from the cut to the last hello, over the control's: lower is better. 512 connect at once. The generator's own handshakes are in both times, so compare the CPU too.");
+    Ok(())
+}
+
+fn ms_since(begun: Instant) -> f64 {
+    begun.elapsed().as_secs_f64() * 1e3
+}

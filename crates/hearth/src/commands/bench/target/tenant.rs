@@ -1,0 +1,219 @@
+//! The users of a benchmark, and their groups. Users are known by number.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use client::{Http, Trust};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use node::clock::unix_ms;
+use wire::client::http::{ChangeMembers, CreateGroup};
+use wire::limits::MEMBERS_PER_CHANGE;
+use wire::{ConversationId, Durability, TenantId, UserId};
+
+use super::super::sessions::Login;
+use super::Region;
+
+/// Longer than the longest run.
+const TOKEN_TTL_S: u64 = 2 * 86_400;
+/// The share of a rate limit that senders use: bursts after a stall must fit too.
+const HEADROOM: f64 = 0.8;
+const REQUESTS_AT_ONCE: usize = 32;
+/// For a user's stream to learn of their groups.
+const JOIN_WAIT: Duration = Duration::from_secs(120);
+/// Below a user's limit of requests.
+const JOIN_POLL: Duration = Duration::from_millis(200);
+
+pub(crate) struct Tenant {
+    /// Those of its zone.
+    pub(crate) regions: Vec<Region>,
+    /// Whether owners acknowledge by a timed lease, without reading the fence.
+    pub(crate) is_leased: bool,
+    pub(crate) trust: Trust,
+    users: Users,
+    /// Of one user.
+    sends_per_second: f64,
+}
+
+pub(super) enum Users {
+    /// As many as are wanted. Each run has new ones, so that none has conversations of the last.
+    Signed { issuer: Box<auth::DevIssuer>, tenant: TenantId, run: u32 },
+    /// Id and token. Higher numbers use them again.
+    Given(Vec<(String, String)>),
+}
+
+/// A group that is to be made.
+pub(crate) struct Group {
+    pub(crate) home: usize,
+    pub(crate) durability: Durability,
+    /// One of the members.
+    pub(crate) owner: usize,
+    pub(crate) members: Range<usize>,
+}
+
+impl Users {
+    pub(super) fn signed(issuer: auth::DevIssuer, tenant: TenantId) -> anyhow::Result<Self> {
+        let run = getrandom::u32().map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
+        Ok(Self::Signed { issuer: Box::new(issuer), tenant, run })
+    }
+
+    /// Asks an edge whose tokens they are.
+    pub(super) async fn given(
+        tokens: Vec<String>,
+        url: &str,
+        trust: &Trust,
+    ) -> anyhow::Result<Self> {
+        let asked = stream::iter(tokens).enumerate().map(|(at, token)| async move {
+            let me = http(trust, Login { url: url.to_owned(), token: token.clone() }).me().await;
+            anyhow::Ok((me.with_context(|| format!("token {}", at + 1))?.user_id, token))
+        });
+        Ok(Self::Given(asked.buffered(REQUESTS_AT_ONCE).try_collect().await?))
+    }
+}
+
+impl Tenant {
+    pub(super) async fn new(
+        regions: Vec<Region>,
+        is_leased: bool,
+        trust: Trust,
+        users: Users,
+    ) -> anyhow::Result<Self> {
+        let tenant = Self { regions, is_leased, trust, users, sends_per_second: 0.0 };
+        let limits = tenant.http(0, 0).limits().await.context("the tenant's limits")?;
+        Ok(Self { sends_per_second: f64::from(limits.sends_per_second) * HEADROOM, ..tenant })
+    }
+
+    pub(crate) fn fence(&self) -> &'static str {
+        if self.is_leased { "lease" } else { "read" }
+    }
+
+    /// The strongest class last.
+    pub(crate) fn durabilities(&self) -> &'static [Durability] {
+        match self.regions.len() {
+            ..3 => &[Durability::Region],
+            3.. => &[Durability::Region, Durability::MultiRegion],
+        }
+    }
+
+    pub(crate) fn strongest(&self) -> Durability {
+        *self.durabilities().last().expect("every zone offers one class")
+    }
+
+    pub(crate) fn is_tls(&self) -> bool {
+        self.regions[0].edges[0].starts_with("https:")
+    }
+
+    /// How many different users there are among so many numbers.
+    pub(crate) fn distinct(&self, users: usize) -> usize {
+        match &self.users {
+            Users::Signed { .. } => users,
+            Users::Given(given) => users.min(given.len()),
+        }
+    }
+
+    /// Messages a second that so many senders may send.
+    pub(crate) fn rate_of(&self, senders: usize) -> f64 {
+        self.distinct(senders) as f64 * self.sends_per_second
+    }
+
+    /// Senders that this rate needs, or all that there are.
+    pub(crate) fn senders_for(&self, rate: f64) -> usize {
+        self.distinct((rate / self.sends_per_second).ceil() as usize)
+    }
+
+    pub(crate) fn user_id(&self, user: usize) -> String {
+        match &self.users {
+            Users::Signed { run, .. } => format!("bench-{run:08x}-{user}"),
+            Users::Given(given) => given[user % given.len()].0.clone(),
+        }
+    }
+
+    /// A user at an edge of a region. The users of a region take turns at its edges.
+    pub(crate) fn login(&self, user: usize, region: usize) -> Login {
+        let token = match &self.users {
+            Users::Signed { issuer, tenant, .. } => {
+                let id = UserId::new(self.user_id(user)).expect("a short name of plain letters");
+                issuer.issue(tenant, &id, None, TOKEN_TTL_S, unix_ms())
+            }
+            Users::Given(given) => given[user % given.len()].1.clone(),
+        };
+        let edges = &self.regions[region].edges;
+        Login { url: edges[user / self.regions.len() % edges.len()].clone(), token }
+    }
+
+    /// The region of a user, where users are spread over all.
+    pub(crate) fn region_of(&self, user: usize) -> usize {
+        user % self.regions.len()
+    }
+
+    /// These users, spread over all regions.
+    pub(crate) fn logins(&self, users: Range<usize>) -> Vec<Login> {
+        users.map(|user| self.login(user, self.region_of(user))).collect()
+    }
+
+    pub(crate) fn http(&self, user: usize, region: usize) -> Http {
+        http(&self.trust, self.login(user, region))
+    }
+
+    /// Makes the groups, and waits until all members know of theirs.
+    ///
+    /// # Errors
+    /// When the mesh refuses, or a member does not learn of a group.
+    pub(crate) async fn groups(&self, groups: &[Group]) -> anyhow::Result<Vec<ConversationId>> {
+        let made = stream::iter(groups).map(|group| self.create(group)).buffered(REQUESTS_AT_ONCE);
+        let ids: Vec<_> = made.try_collect().await.context("a group could not be made")?;
+        let users = groups.iter().map(|group| group.members.end).max().unwrap_or(0);
+        let joined = stream::iter(0..users).map(|user| {
+            let theirs = groups.iter().zip(&ids).filter(|(group, _)| group.members.contains(&user));
+            self.wait_for_inbox(user, theirs.map(|(_, id)| *id).collect())
+        });
+        joined.buffer_unordered(REQUESTS_AT_ONCE).try_collect::<()>().await?;
+        Ok(ids)
+    }
+
+    async fn create(&self, group: &Group) -> anyhow::Result<ConversationId> {
+        let http = self.http(group.owner, group.home);
+        let request = CreateGroup {
+            name: "hearth bench".into(),
+            home_region: Some(self.regions[group.home].name.clone()),
+            durability: Some(group.durability),
+            ..CreateGroup::default()
+        };
+        let id = http.create_group(&request).await?.conversation_id;
+        let members = group.members.clone().take(self.distinct(group.members.len()));
+        let mut others: Vec<_> = members.map(|user| self.user_id(user)).collect();
+        let owner = self.user_id(group.owner);
+        others.retain(|user| *user != owner);
+        for batch in others.chunks(MEMBERS_PER_CHANGE) {
+            let change = ChangeMembers { add: batch.to_vec(), ..ChangeMembers::default() };
+            http.change_members(id, &change).await?;
+        }
+        Ok(id)
+    }
+
+    async fn wait_for_inbox(
+        &self,
+        user: usize,
+        mut missing: Vec<ConversationId>,
+    ) -> anyhow::Result<()> {
+        let http = self.http(user, self.region_of(user));
+        let waiting = async {
+            while !missing.is_empty() {
+                let inbox = http.inbox().await?;
+                missing.retain(|id| !inbox.iter().any(|entry| entry.conversation_id == *id));
+                if !missing.is_empty() {
+                    tokio::time::sleep(JOIN_POLL).await;
+                }
+            }
+            Ok(())
+        };
+        tokio::time::timeout(JOIN_WAIT, waiting).await.context("a user did not learn of a group")?
+    }
+}
+
+fn http(trust: &Trust, Login { url, token }: Login) -> Http {
+    let (edges, tokens) = (client::fixed(vec![url]), client::fixed_token(token));
+    let options = client::Options::new(Arc::new(net::OsNet), edges, tokens);
+    Http::new(&client::Options { trust: trust.clone(), ..options })
+}

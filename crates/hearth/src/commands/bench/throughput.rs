@@ -1,0 +1,252 @@
+//! `throughput`: durable acks at a rate that rises until p99 passes a bound, and then in a closed
+//! loop. Each sender has a conversation of their own. The control gets the same load after each step.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::admin::Traffic;
+use super::control::BareServer;
+use super::load::{Flow, Load, Outcome, Pace, Sends};
+use super::options::Throughput;
+use super::report::{Column, Plot, Report};
+use super::samples::{ratio, spread};
+use super::sessions::{Role, Sessions};
+use super::target::{Group, Target};
+use super::usage::Meter;
+use super::{Run, doubts};
+
+const FIRST_RATE: f64 = 200.0;
+const SECONDS: f64 = 3.0;
+const SENDERS: usize = 64;
+/// Under a rate limit there are senders enough for this rate.
+const RATE_UNDER_A_LIMIT: f64 = 12_800.0;
+/// A sender of a closed loop sends up to this many a second.
+const CLOSED_RATE_MAX: f64 = 2_000.0;
+/// Above the first step's p50, where no bound is given.
+const BOUND_MS: f64 = 100.0;
+const WARM_UP: Duration = Duration::from_millis(500);
+const CONTROL_TIME_MAX: Duration = Duration::from_secs(2);
+const ROUNDS: usize = 3;
+
+const COLUMNS: &[Column] = &[
+    ("loop", "loop"),
+    ("offered_per_s", "offered/s"),
+    ("ratio", "ratio"),
+    ("acks_per_s", "acks/s"),
+    ("control_acks_per_s", "control/s"),
+    ("p50_ms", "p50 ms"),
+    ("p99_ms", "p99 ms"),
+    ("control_p50_ms", "control p50"),
+    ("cpu_us", "CPU us"),
+    ("edge_cpu_us", "edge"),
+    ("core_cpu_us", "core"),
+    ("store_cpu_us", "store"),
+    ("control_cpu_us", "control"),
+    ("mesh_bytes", "mesh B"),
+    ("ocean_bytes", "ocean B"),
+];
+
+/// Hearth or the control, with its senders.
+struct Side {
+    name: &'static str,
+    pid: Option<u32>,
+    sessions: Sessions,
+    flows: Vec<Flow>,
+}
+
+/// One load on one side.
+struct Taken {
+    outcome: Outcome,
+    cpu_us: [Option<f64>; 4],
+}
+
+struct Step {
+    pace: Pace,
+    ours: Taken,
+    control: Taken,
+    traffic: Option<Traffic>,
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &Throughput,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let tenant = target.tenant();
+    let enough = tenant.senders_for(RATE_UNDER_A_LIMIT.min(options.rate_max));
+    let senders = run.common.senders_or(tenant.distinct(SENDERS.max(enough)));
+    let (allowed, duration) = (tenant.rate_of(senders), run.common.duration_or(SECONDS));
+    report.load(json!({"senders": senders, "seconds": duration.as_secs_f64(), "durability": tenant.strongest()}));
+    run.progress.step("making groups and sessions");
+    let bare = BareServer::start(run, target).await?;
+    let mut sides = sides(target, &bare, senders).await?;
+    let began_ms = node::clock::unix_ms();
+
+    let (mut steps, mut bound) = (Vec::new(), options.p99_ms);
+    let mut rate = run.common.rate.unwrap_or(FIRST_RATE.min(allowed));
+    while !run.stop.is_cancelled() {
+        let step = Step::take(run, target, &mut sides, Pace::Open { rate }, duration).await;
+        let outcome = &step.ours.outcome;
+        let bound = *bound.get_or_insert(outcome.complete.p50().unwrap_or(0.0) + BOUND_MS);
+        let name = format!("{rate:.0} a second");
+        let is_served = doubts::of_service(&name, outcome).is_none();
+        let holds = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
+        if holds {
+            report.check(&name, outcome);
+        }
+        step.row(report);
+        steps.push(step);
+        if !holds {
+            let how = if is_served {
+                format!("p99 passed {bound:.0} ms")
+            } else {
+                "sends were not served".into()
+            };
+            report.note(format!("The rise ended at {name}: {how}."));
+            break;
+        }
+        rate *= 2.0;
+        if rate > allowed.min(options.rate_max) {
+            let limited = "the tenant's rate limit ended the rise, not the mesh: raise --senders, or use --world";
+            report.doubt((rate <= options.rate_max).then(|| limited.into()));
+            break;
+        }
+    }
+    report
+        .doubt(steps.first().and_then(|step| doubts::of_samples(step.ours.outcome.complete.len())));
+    plot(report, &steps);
+    if allowed >= CLOSED_RATE_MAX * senders as f64 {
+        closed_loop(run, target, &mut sides, duration, report).await;
+    } else {
+        report.note("There is no closed loop: its senders would pass the tenant's rate limit.");
+    }
+    if let Some(events) = target.admins.events_since(began_ms).await {
+        let deaths = events.iter().filter(|event| event.kind == "node.down").count();
+        report.note(format!("During the load a node took another for dead {deaths} times."));
+    }
+    report.note("A ratio is acks a second over those of a bare group-commit server. CPU and bytes are for one message, idle work included.");
+    Ok(())
+}
+
+/// All senders are in the first region, and so are their conversations.
+async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Result<[Side; 2]> {
+    let (tenant, durability) = (target.tenant(), target.tenant().strongest());
+    let group = |owner| Group { home: 0, durability, owner, members: owner..owner + 1 };
+    let ids = tenant.groups(&(0..senders).map(group).collect::<Vec<_>>()).await?;
+    let side = |name, pid| {
+        let sends = ids.iter().map(|id| Sends::Messages(id.to_string()));
+        let flows = sends.enumerate().map(|(session, sends)| Flow { session, sends, receivers: 0 });
+        Side { name, pid, sessions: Sessions::new(), flows: flows.collect() }
+    };
+    let (mut ours, mut control) = (side("hearth", target.pid()), side("control", Some(bare.pid())));
+    let logins: Vec<_> = (0..senders).map(|user| tenant.login(user, 0)).collect();
+    ours.sessions.open(&tenant.trust, &logins, Role::Sender).await?;
+    bare.open(&mut control.sessions, senders, Role::Sender).await?;
+    Ok([ours, control])
+}
+
+/// Each sender has one message in flight. The round with the median ratio is reported.
+async fn closed_loop(
+    run: &Run<'_>,
+    target: &Target,
+    sides: &mut [Side; 2],
+    duration: Duration,
+    report: &mut Report,
+) {
+    let (pace, mut rounds) = (Pace::Closed { window: sides[0].flows.len() }, Vec::new());
+    while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
+        rounds.push(Step::take(run, target, sides, pace, duration).await);
+    }
+    rounds.retain(|round| round.ratio().is_some());
+    let controls: Vec<_> = rounds.iter().map(|round| round.control.outcome.rate()).collect();
+    report.control_spread(spread(&controls));
+    rounds.sort_by(|a, b| a.ratio().partial_cmp(&b.ratio()).expect("no ratio is NaN"));
+    if let Some(round) = rounds.get(rounds.len() / 2) {
+        report.check("closed loop", &round.ours.outcome);
+        report.check("closed loop of the control", &round.control.outcome);
+        round.row(report);
+    }
+}
+
+impl Side {
+    async fn take(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Taken {
+        let name = match pace {
+            Pace::Open { rate } => format!("{}: {rate:.0} a second", self.name),
+            Pace::Closed { .. } | Pace::Once => format!("{}: closed loop", self.name),
+        };
+        let load = Load { name: &name, flows: &self.flows, pace, warm_up: WARM_UP, duration };
+        let meter = Meter::start(self.pid);
+        let outcome = load.run(run, &mut self.sessions, drop).await;
+        Taken { cpu_us: meter.micros_each(outcome.sent), outcome }
+    }
+}
+
+impl Step {
+    async fn take(
+        run: &Run<'_>,
+        target: &Target,
+        [ours, control]: &mut [Side; 2],
+        pace: Pace,
+        duration: Duration,
+    ) -> Self {
+        // First, so that what Hearth does behind its acks does not slow the control down.
+        let control = control.take(run, pace, duration.min(CONTROL_TIME_MAX)).await;
+        let before = target.admins.traffic().await;
+        let ours = ours.take(run, pace, duration).await;
+        let traffic = Traffic::each(target.admins.traffic().await, before, ours.outcome.sent);
+        Self { pace, ours, control, traffic }
+    }
+
+    fn ratio(&self) -> Option<f64> {
+        ratio(Some(self.ours.outcome.rate()), Some(self.control.outcome.rate()))
+    }
+
+    fn offered(&self) -> Option<f64> {
+        match self.pace {
+            Pace::Open { rate } => Some(rate),
+            Pace::Closed { .. } | Pace::Once => None,
+        }
+    }
+
+    fn row(&self, report: &mut Report) {
+        let (ours, control) = (&self.ours.outcome, &self.control.outcome);
+        if ours.sent == 0 {
+            return;
+        }
+        let [cpu, edge, core, store] = self.ours.cpu_us;
+        let row = json!({
+            "loop": if self.offered().is_some() { "open" } else { "closed" },
+            "offered_per_s": self.offered(), "n": ours.complete.len(), "ratio": self.ratio(),
+            "acks_per_s": ours.rate(), "control_acks_per_s": control.rate(),
+            "refused": ours.refused.values().sum::<u64>(),
+            "p50_ms": ours.complete.p50(), "p99_ms": ours.complete.p99(),
+            "control_p50_ms": control.complete.p50(), "control_p99_ms": control.complete.p99(),
+            "ratio_p50": ratio(ours.complete.p50(), control.complete.p50()),
+            "cpu_us": cpu, "edge_cpu_us": edge, "core_cpu_us": core, "store_cpu_us": store,
+            "control_cpu_us": self.control.cpu_us[0],
+            "mesh_bytes": self.traffic.map(|it| it.bytes_inside + it.bytes_across),
+            "ocean_bytes": self.traffic.map(|it| it.bytes_across),
+        });
+        report.row(COLUMNS, row);
+    }
+}
+
+fn plot(report: &mut Report, steps: &[Step]) {
+    let line = |figure: fn(&Step) -> Option<f64>| {
+        steps.iter().filter_map(|step| step.offered().zip(figure(step))).collect()
+    };
+    let latency = Plot::new("Send to ack, by rate", "messages a second", "ms")
+        .line("p50", line(|step| step.ours.outcome.complete.p50()))
+        .line("p99", line(|step| step.ours.outcome.complete.p99()))
+        .line("control p50", line(|step| step.control.outcome.complete.p50()))
+        .line("control p99", line(|step| step.control.outcome.complete.p99()));
+    let cpu = Plot::new("CPU of a message, by rate", "messages a second", "us")
+        .line("all", line(|step| step.ours.cpu_us[0]))
+        .line("edge", line(|step| step.ours.cpu_us[1]))
+        .line("core", line(|step| step.ours.cpu_us[2]))
+        .line("store", line(|step| step.ours.cpu_us[3]))
+        .line("control", line(|step| step.control.cpu_us[0]));
+    report.plots.extend([latency.logarithmic(), cpu.logarithmic()]);
+}

@@ -1,0 +1,105 @@
+//! CPU and memory, as Linux counts them. Elsewhere every figure is none.
+
+use std::collections::HashMap;
+use std::fs::read_to_string;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+/// What the threads of a process have used so far: the part of the mesh, and nanoseconds.
+struct Threads(HashMap<PathBuf, (Part, u64)>);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Part {
+    Edge,
+    Core,
+    Store,
+    Other,
+}
+
+impl Threads {
+    fn of(pid: Option<u32>) -> Option<Self> {
+        let threads = std::fs::read_dir(format!("/proc/{}/task", pid?)).ok()?.flatten();
+        let used = threads.filter_map(|thread| {
+            let name = read_to_string(thread.path().join("comm")).ok()?;
+            Some((thread.path(), (part(&name), cpu_ns(&thread.path())?)))
+        });
+        Some(Self(used.collect())).filter(|threads| !threads.0.is_empty())
+    }
+
+    /// Microseconds since `before`, of one part or of all. Threads that have ended are missed.
+    fn micros_since(&self, before: &Self, only: Option<Part>) -> f64 {
+        let threads = self.0.iter().filter(|(_, (part, _))| only.is_none_or(|only| only == *part));
+        let since = |(thread, (_, ns)): (_, &(Part, u64))| {
+            ns.saturating_sub(before.0.get::<PathBuf>(thread).map_or(0, |(_, ns)| *ns))
+        };
+        threads.map(since).sum::<u64>() as f64 / 1e3
+    }
+}
+
+/// CPU of a process around some work.
+pub(super) struct Meter {
+    pid: Option<u32>,
+    before: Option<Threads>,
+}
+
+impl Meter {
+    pub(super) fn start(pid: Option<u32>) -> Self {
+        Self { pid, before: Threads::of(pid) }
+    }
+
+    /// Microseconds for each of so many operations: of all parts, the edges, the cores, the store.
+    pub(super) fn micros_each(self, operations: u64) -> [Option<f64>; 4] {
+        let both = Threads::of(self.pid).zip(self.before).filter(|_| operations > 0);
+        [None, Some(Part::Edge), Some(Part::Core), Some(Part::Store)].map(|only| {
+            let (now, before) = both.as_ref()?;
+            Some(now.micros_since(before, only) / operations as f64)
+        })
+    }
+}
+
+/// `hearth up` names threads after their node.
+fn part(thread: &str) -> Part {
+    if thread.contains("/edge/") {
+        Part::Edge
+    } else if thread.contains("/core/") {
+        Part::Core
+    } else if thread.starts_with("commit-") || thread.starts_with("fjall") {
+        Part::Store
+    } else {
+        Part::Other
+    }
+}
+
+fn cpu_ns(thread: &Path) -> Option<u64> {
+    read_to_string(thread.join("schedstat")).ok()?.split(' ').next()?.parse().ok()
+}
+
+/// Of the calling thread.
+pub(super) fn own_cpu() -> Option<Duration> {
+    cpu_ns("/proc/thread-self".as_ref()).map(Duration::from_nanos)
+}
+
+pub(super) fn resident_kib(pid: u32) -> Option<f64> {
+    kib(&format!("/proc/{pid}/status"), "VmRSS")
+}
+
+/// The kernel's own objects on the whole machine, sockets among them.
+pub(super) fn kernel_kib() -> Option<f64> {
+    kib("/proc/meminfo", "Slab")
+}
+
+/// KiB: the most that the generator has held, and all that the machine has.
+pub(super) fn machine_memory() -> Option<(f64, f64)> {
+    kib("/proc/self/status", "VmHWM").zip(kib("/proc/meminfo", "MemTotal"))
+}
+
+/// What follows `name:` in a file of the kernel.
+pub(super) fn field(file: &str, name: &str) -> Option<String> {
+    let text = read_to_string(file).ok()?;
+    let mut fields = text.lines().filter_map(|line| line.split_once(':'));
+    Some(fields.find(|(key, _)| key.trim() == name)?.1.trim().to_owned())
+}
+
+fn kib(file: &str, name: &str) -> Option<f64> {
+    field(file, name)?.trim_end_matches(" kB").parse().ok()
+}
