@@ -9,6 +9,8 @@ mod agreements;
 mod amendments;
 #[path = "stories/attacks.rs"]
 mod attacks;
+#[path = "stories/bench.rs"]
+mod bench;
 #[path = "stories/channels.rs"]
 mod channels;
 #[path = "stories/chat.rs"]

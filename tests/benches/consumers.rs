@@ -8,8 +8,8 @@ use hearth_stories::mesh::Mesh;
 use hearth_stories::{eventually, http};
 use serde_json::json;
 
-use crate::acks::Senders;
-use crate::{cpu_s, median_of, pid_of};
+use crate::senders::Senders;
+use crate::{cpu_s, median_of};
 
 const SENDERS: usize = 64;
 const ROUNDS: usize = 3;
@@ -25,7 +25,7 @@ pub(crate) fn run() {
     let mut rows = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
         for (index, mesh) in meshes.iter().enumerate() {
-            rows[index].push(senders[index].round(|| cpu_s(pid_of(mesh.dir()))));
+            rows[index].push(senders[index].round(|| cpu_s(mesh.pid())));
         }
         runtime.block_on(report_lag(&meshes[1]));
     }

@@ -16,7 +16,7 @@ use scylla::policies::load_balancing::DefaultPolicy;
 use scylla::statement::Consistency;
 use scylla::statement::prepared::PreparedStatement;
 
-use crate::acks::Senders;
+use crate::senders::Senders;
 use crate::{machine, median};
 
 const ROUNDS: usize = 5;

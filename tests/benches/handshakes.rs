@@ -16,7 +16,7 @@ use tokio::io::AsyncReadExt as _;
 use tokio_rustls::TlsAcceptor;
 
 use crate::tls::{self, TlsWire};
-use crate::{cpu_s, median_of, pid_of};
+use crate::{cpu_s, median_of};
 
 const ROUNDS: usize = 5;
 const ROUND: Duration = Duration::from_secs(4);
@@ -30,7 +30,7 @@ pub(crate) fn run() {
     let mesh = Mesh::for_load_with("one-region", &["--tls"]);
     let edge = mesh.edge(&mesh.regions()[0]);
     let edge = edge.trim_start_matches("https://");
-    let pid = pid_of(mesh.dir());
+    let pid = mesh.pid();
     let bare = Bare::start(&mesh.dir().join("keys"));
     let mut rows = [const { Vec::new() }; 2];
     for _ in 0..ROUNDS {
@@ -79,14 +79,14 @@ fn shake_hands(server: &str, config: &Arc<ClientConfig>) {
 }
 
 /// Accepts, shakes hands, waits for the client to go, in one thread.
-pub(crate) struct Bare {
-    pub(crate) addr: String,
+struct Bare {
+    addr: String,
     /// Where the kernel says how much the thread has used.
-    pub(crate) stat: PathBuf,
+    stat: PathBuf,
 }
 
 impl Bare {
-    pub(crate) fn start(keys: &Path) -> Self {
+    fn start(keys: &Path) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let addr = listener.local_addr().unwrap().to_string();
         // A key and a certificate of the kind that the edge has.

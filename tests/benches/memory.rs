@@ -7,7 +7,7 @@ use std::time::{Duration, Instant};
 use hearth_stories::mesh::Mesh;
 
 use crate::wires::Wire;
-use crate::{people, pid_of, resident_kib};
+use crate::{people, resident_kib};
 
 const ROUNDS: usize = 3;
 const USERS: usize = 40;
@@ -26,7 +26,7 @@ pub(crate) fn run() {
         crate::machine()
     );
     let mesh = Mesh::for_load("one-region");
-    let (edge, pid) = (mesh.edge(&mesh.regions()[0]), pid_of(mesh.dir()));
+    let (edge, pid) = (mesh.edge(&mesh.regions()[0]), mesh.pid());
     let tokens: Vec<_> =
         (0..USERS).map(|n| people::token(mesh.dir(), &format!("user-{n}"))).collect();
     let members: Vec<_> = (1..USERS).map(|n| format!("user-{n}")).collect();

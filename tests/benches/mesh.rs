@@ -1,14 +1,10 @@
 //! Benchmarks of the whole mesh, each beside its control in the same run: machines are noisy, so
-//! trust the ratio.
+//! trust the ratio. Those of the message path are in `hearth bench` (`docs/bench.md`).
 //!
 //! ```sh
-//! cargo bench -p hearth-stories -- acks        # 64 senders in 64 conversations, against a bare group-commit server
-//! cargo bench -p hearth-stories -- fanout      # one event to 5,000 sockets, against a raw send loop
-//! cargo bench -p hearth-stories -- idle        # memory of 5,000 idle sessions, plain and over TLS
 //! cargo bench -p hearth-stories -- memory      # what an edge gives back after a burst
 //! cargo bench -p hearth-stories -- media       # upload and download of a file, against the bare S3 server
 //! cargo bench -p hearth-stories -- handshakes  # TLS handshakes of an edge, against a bare accept loop
-//! cargo bench -p hearth-stories -- storm       # 5,000 clients that come together over TLS, against a bare accept loop
 //! cargo bench -p hearth-stories -- inbox       # the first page of 10, 1,000 and 10,000 conversations
 //! cargo bench -p hearth-stories -- receipts    # messages to 100 readers, without receipts and with them
 //! cargo bench -p hearth-stories -- push        # pushes to 3,000 offline users, against a bare HTTP/2 client
@@ -24,38 +20,30 @@
     reason = "a load generator stands outside: bare sockets and threads, so that no runtime shows in the figures"
 )]
 
-mod acks;
 mod channel;
 mod consumers;
-mod control;
 mod deployed;
-mod fanout;
 mod handshakes;
-mod idle;
 mod inbox;
 mod media;
 mod memory;
 mod people;
 mod push;
 mod receipts;
-mod storm;
+mod senders;
 mod tls;
 mod wires;
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::process::Command;
 
 fn main() {
     // cargo adds `--bench`.
     let asked: Vec<_> = std::env::args().skip(1).filter(|arg| !arg.starts_with("--")).collect();
     let all = [
-        ("acks", acks::run as fn()),
-        ("fanout", fanout::run),
-        ("idle", idle::run),
-        ("memory", memory::run),
+        ("memory", memory::run as fn()),
         ("media", media::run),
         ("handshakes", handshakes::run),
-        ("storm", storm::run),
         ("inbox", inbox::run),
         ("receipts", receipts::run),
         ("push", push::run),
@@ -99,13 +87,6 @@ fn median_of<T>(runs: &[T], figure: fn(&T) -> f64) -> f64 {
     median(runs.iter().map(figure).collect())
 }
 
-/// The process that runs a mesh.
-fn pid_of(dir: &std::path::Path) -> u32 {
-    let text = std::fs::read_to_string(dir.join("hearth.json")).unwrap();
-    let local: serde_json::Value = serde_json::from_str(&text).unwrap();
-    u32::try_from(local["pid"].as_u64().unwrap()).unwrap()
-}
-
 /// Describes this machine, for the record.
 fn machine() -> String {
     let run = |program: &str, args: &[&str]| {
@@ -123,8 +104,4 @@ fn machine() -> String {
         run("uname", &["-sr"]),
         load.split(' ').next().unwrap_or("?")
     )
-}
-
-fn scratch() -> PathBuf {
-    std::env::temp_dir()
 }

@@ -15,7 +15,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
-use crate::{cpu_s, machine, people, pid_of, tls};
+use crate::{cpu_s, machine, people, tls};
 
 const ROUNDS: u64 = 3;
 const AT_ONCE: usize = 32;
@@ -55,7 +55,7 @@ pub(crate) fn run() {
     runtime.block_on(stream::iter(&names).for_each_concurrent(AT_ONCE, &register));
     // It fills the caches and opens the connections.
     runtime.block_on(round(0));
-    let pid = pid_of(mesh.dir());
+    let pid = mesh.pid();
     let before_s = cpu_s(pid);
     let wall_s: f64 = (1..=ROUNDS).map(|n| runtime.block_on(round(n))).sum();
     let ours: Rates = [wall_s, cpu_s(pid) - before_s].map(|s| (ROUNDS * users) as f64 / s);

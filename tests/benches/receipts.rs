@@ -7,9 +7,9 @@ use std::time::{Duration, Instant};
 
 use hearth_stories::mesh::Mesh;
 
-use crate::acks::Senders;
+use crate::senders::Senders;
 use crate::wires::Wire;
-use crate::{cpu_s, median_of, people, pid_of};
+use crate::{cpu_s, median_of, people};
 
 const READERS: usize = 100;
 const SENDERS: usize = 16;
@@ -41,7 +41,7 @@ pub(crate) fn run() {
         // Without, with, with, without, and so on: what gets slower with time meets both.
         let with = usize::from(round % 4 == 1 || round % 4 == 2);
         says.store(with == 1, Ordering::Relaxed);
-        rows[with].push(senders.round(|| cpu_s(pid_of(dir))));
+        rows[with].push(senders.round(|| cpu_s(mesh.pid())));
     }
     let rates = [0, 1].map(|row| median_of(&rows[row], |outcome| outcome.acks_per_s));
     for (name, row) in ["without", "with receipts"].iter().zip(&rows) {

@@ -1,9 +1,7 @@
 //! Clients over TLS that check no certificate: it is the server that is measured.
 
-use std::io::{Read as _, Write as _};
 use std::net::TcpStream;
 use std::sync::Arc;
-use std::time::Duration;
 
 use rustls::client::Resumption;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -43,55 +41,6 @@ impl TlsWire {
         }
         Self(StreamOwned::new(connection, stream))
     }
-
-    /// A session that has had its `hello` and one exchange.
-    pub(crate) fn session(base: &str, token: &str, config: &Arc<ClientConfig>) -> Self {
-        let Ok(mut wire) = Self::hello(base, token, config) else { panic!("told to come later") };
-        let ping = br#"{"type":"ping","id":"1"}"#;
-        let head = [0x81, 0x80 | u8::try_from(ping.len()).unwrap(), 0, 0, 0, 0];
-        wire.0.write_all(&[&head[..], ping].concat()).unwrap();
-        wire.read_until(|all| contains(all, b"\"pong\""));
-        wire
-    }
-
-    /// A session that has had its `hello`; or when to come again.
-    pub(crate) fn hello(
-        base: &str,
-        token: &str,
-        config: &Arc<ClientConfig>,
-    ) -> Result<Self, Duration> {
-        let host = base.trim_start_matches("https://");
-        let mut wire = Self::connect(host, config);
-        let request = format!(
-            "GET /v1/stream HTTP/1.1\r\nHost: {host}\r\nUpgrade: websocket\r\nConnection: Upgrade\r\n\
-             Sec-WebSocket-Key: AAAAAAAAAAAAAAAAAAAAAA==\r\nSec-WebSocket-Version: 13\r\nAuthorization: Bearer {token}\r\n\r\n"
-        );
-        wire.0.write_all(request.as_bytes()).unwrap();
-        let is_later = |all: &[u8]| all.starts_with(b"HTTP/1.1 503") && contains(all, b"\r\n\r\n");
-        let answer = wire.read_until(|all| contains(all, b"\"hello\"") || is_later(all));
-        if !is_later(&answer) {
-            return Ok(wire);
-        }
-        let answer = String::from_utf8_lossy(&answer);
-        let after = answer.lines().find_map(|line| line.strip_prefix("retry-after: ")).unwrap();
-        Err(Duration::from_secs(after.parse().unwrap()))
-    }
-
-    /// What has come until it is enough.
-    fn read_until(&mut self, is_enough: impl Fn(&[u8]) -> bool) -> Vec<u8> {
-        let mut all = Vec::new();
-        let mut piece = [0; 4 * 1024];
-        while !is_enough(&all) {
-            let read = self.0.read(&mut piece).unwrap();
-            assert_ne!(read, 0, "{}", String::from_utf8_lossy(&all));
-            all.extend_from_slice(&piece[..read]);
-        }
-        all
-    }
-}
-
-fn contains(all: &[u8], wanted: &[u8]) -> bool {
-    all.windows(wanted.len()).any(|window| window == wanted)
 }
 
 #[derive(Debug)]

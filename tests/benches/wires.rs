@@ -4,6 +4,7 @@
 use std::io::{ErrorKind, Read as _, Write as _};
 
 use mio::net::TcpStream;
+use mio::{Interest, Poll, Token};
 
 /// A connection that has been upgraded, in non-blocking mode.
 pub(crate) struct Wire {
@@ -28,13 +29,20 @@ impl Wire {
             head.push(byte[0]);
         }
         assert!(head.starts_with(b"HTTP/1.1 101"), "{}", String::from_utf8_lossy(&head));
-        let mut wire = Self { stream: crate::control::ready(stream), buffer: Vec::new() };
+        stream.set_nodelay(true).unwrap();
+        stream.set_nonblocking(true).unwrap();
+        let mut wire = Self { stream: TcpStream::from_std(stream), buffer: Vec::new() };
         let mut hello = false;
         while !hello {
             wire.drain(|text| hello |= text.windows(7).any(|window| window == b"\"hello\""));
             std::thread::yield_now();
         }
         wire
+    }
+
+    /// Tells `poll` to say, once each time, when there is something to read. Events carry `n`.
+    pub(crate) fn watch(&mut self, poll: &Poll, n: usize) {
+        poll.registry().register(&mut self.stream, Token(n), Interest::READABLE).unwrap();
     }
 
     /// One masked text frame, written at once.

@@ -169,10 +169,16 @@ impl Mesh {
         assert!(status.success(), "hearth up ended with {status}");
     }
 
+    /// Its process.
+    #[must_use]
+    pub fn pid(&self) -> u32 {
+        self.up.as_ref().expect("it runs").id()
+    }
+
     /// Memory of the process that no file backs, bytes.
     #[must_use]
     pub fn memory_bytes(&self) -> u64 {
-        let id = self.up.as_ref().expect("it runs").id();
+        let id = self.pid();
         let status = std::fs::read_to_string(format!("/proc/{id}/status")).expect("it runs");
         let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"));
         let kib = line.and_then(|line| line.trim().trim_end_matches(" kB").parse::<u64>().ok());

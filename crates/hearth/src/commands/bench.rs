@@ -44,6 +44,7 @@ use self::options::{Bench, Command, Common};
 use self::progress::Progress;
 use self::report::Report;
 use self::target::Source;
+use self::usage::Ticks;
 use crate::interrupt::{Interrupted, Interrupts};
 use crate::out;
 
@@ -134,6 +135,7 @@ async fn measure(
         run.progress.step(source.opening());
         let target = source.open(tls).await?;
         report.describe(&target, run.common);
+        let before = Ticks::now(target.pid());
         match bench {
             Bench::Latency(_) => latency::run(run, &target, report).await?,
             Bench::Throughput(options) => throughput::run(run, options, &target, report).await?,
@@ -144,6 +146,9 @@ async fn measure(
             Bench::Failover(options) => {
                 failover::run(run, options, &target, report, outage).await?
             }
+        }
+        if let Some((now, before)) = Ticks::now(target.pid()).zip(before) {
+            report.other_programs(now.foreign_share(before));
         }
     }
     Ok(())

@@ -10,6 +10,8 @@ const GENERATOR_CPU_MAX: f64 = 0.9;
 const LATENESS_MAX_MS: (f64, f64) = (2.0, 25.0);
 /// The range of the control's rounds, as a share of their median.
 const CONTROL_SPREAD_MAX: f64 = 0.3;
+/// Of all CPUs, by programs that are no part of the run.
+const FOREIGN_CPU_MAX: f64 = 0.4;
 /// Of the machine's memory.
 const GENERATOR_MEMORY_MAX: f64 = 0.5;
 
@@ -47,6 +49,12 @@ pub(super) fn of_samples(fewest: u64) -> Option<String> {
 pub(super) fn of_control(spread: Option<f64>) -> Option<String> {
     let percent = spread.filter(|spread| *spread > CONTROL_SPREAD_MAX)? * 100.0;
     Some(format!("the control is unstable: its rounds differ by {percent:.0} %"))
+}
+
+pub(super) fn of_machine(foreign_share: f64) -> Option<String> {
+    let percent = foreign_share * 100.0;
+    (foreign_share > FOREIGN_CPU_MAX)
+        .then(|| format!("the machine is busy: other programs took {percent:.0} % of its CPUs"))
 }
 
 /// KiB: the generator's peak, and the machine's.
@@ -88,6 +96,7 @@ mod tests {
     fn each_bound_is_a_doubt_only_when_it_is_passed() {
         assert!(of_samples(30).is_none() && of_samples(29).is_some());
         assert!(of_control(Some(0.3)).is_none() && of_control(Some(0.31)).is_some());
+        assert!(of_machine(0.4).is_none() && of_machine(0.41).is_some());
         assert!(of_memory(Some((5.0, 10.0))).is_none() && of_memory(Some((6.0, 10.0))).is_some());
     }
 }

@@ -20,7 +20,9 @@ use super::{Run, doubts};
 use crate::api::client::Control;
 
 const RATE: f64 = 100.0;
-const SECONDS: f64 = 15.0;
+const SECONDS: f64 = 16.0;
+/// An edge takes 64 unanswered frames of a session. At this rate a pause of 12 s fits into them.
+const RATE_PER_SENDER: f64 = 5.0;
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Enough to meet most shards of the home.
 const GROUPS: usize = 8;
@@ -89,7 +91,8 @@ pub(super) async fn run(
         options.region.as_deref().map_or(Some(0), named).context("the zone has no such region")?;
     let others: Vec<_> = (0..tenant.regions.len()).filter(|region| *region != home).collect();
     let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
-    let senders = run.common.senders_or(tenant.senders_for(rate)).next_multiple_of(others.len());
+    let needed = tenant.senders_for(rate).max((rate / RATE_PER_SENDER) as usize);
+    let senders = run.common.senders_or(needed).next_multiple_of(others.len());
     let receivers = run.common.receivers_or(1).next_multiple_of(others.len());
     let how = format!("{:?}", options.how).to_lowercase();
     report.load(
@@ -146,13 +149,15 @@ pub(super) async fn run(
         Acked { from: region_of(flows[flow].session), due_s, took }
     });
     let acked: Vec<_> = acked.collect();
-    let events = target.admins.events_since(lost_ms).await.unwrap_or_default();
+    let events = target.admins.events_since(lost_ms).await;
+    // A planned change goes shard by shard: it has no moments that all of them share.
+    let events = events.filter(|_| options.how == How::Kill).unwrap_or_default();
     let parts = Parts::of(&events, name, &ids, lost_ms);
     report.check("failover", &outcome);
     for &from in &others {
         row(report, tenant, (from, home), &acked, parts, outcome.incomplete);
     }
-    report.note("The pause is the longest wait for an ack. Its parts end when the successors hold the region for lost, when the last shard is claimed (seen within 100 ms), and with the ack.");
+    report.note("The pause is the longest wait for an ack. Its parts end when the successor gives up the region's cores, when the last shard is claimed (seen within 100 ms), and with the ack.");
     report.note("The ratio is p50 after the pause over p50 before it: the successor is elsewhere, and so is its quorum.");
     timeline(report, &acked, parts, &how);
     Ok(())
@@ -178,7 +183,7 @@ async fn lose(
 /// Milliseconds since the loss.
 #[derive(Clone, Copy, Debug, PartialEq)]
 struct Parts {
-    /// The last claimant held the region for lost.
+    /// The last claimant had given up the region's cores.
     detected: Option<f64>,
     /// The last shard of the load had a new owner.
     claimed: Option<f64>,
@@ -190,9 +195,11 @@ impl Parts {
         let mut claims =
             events.iter().filter(|it| it.kind == "shard.claimed" && shards.contains(&it.shard));
         let claim = claims.next_back();
-        let detection = events.iter().find(|it| {
-            let is_claimant = claim.is_some_and(|claim| claim.node == it.node);
-            is_claimant && it.kind == "region.lost" && it.region.as_deref() == Some(region)
+        // It claims when the cores are dead; the region's edges may be given up later.
+        let detection = events.iter().rfind(|it| {
+            let is_before =
+                claim.is_some_and(|claim| claim.node == it.node && it.at_ms <= claim.at_ms);
+            is_before && it.kind == "node.down" && it.region.as_deref() == Some(region)
         });
         let since = |event: &Event| (event.at_ms - lost_ms) as f64;
         Self { detected: detection.map(since), claimed: claim.map(since) }
@@ -238,7 +245,9 @@ fn timeline(report: &mut Report, acked: &[Acked], parts: Parts, how: &str) {
         *counts.entry(bucket(ack.at_s())).or_default() += 1.0 / BUCKET_S;
     }
     let middle = |bucket: i64| (bucket as f64 + 0.5) * BUCKET_S;
-    let rates = longest.keys().map(|at| (middle(*at), counts.get(at).copied().unwrap_or(0.0)));
+    // The first bucket is only partly filled.
+    let rates =
+        longest.keys().skip(1).map(|at| (middle(*at), counts.get(at).copied().unwrap_or(0.0)));
     let since = format!("seconds since the {how}");
     let plots = [
         Plot::new("Send to ack, by the time of the send", &since, "ms")

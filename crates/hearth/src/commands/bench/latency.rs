@@ -4,6 +4,7 @@
 //! in turn, in one open loop, so every cell sees the same load and the same noise.
 
 use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
 use std::time::Duration;
 
 use anyhow::Context as _;
@@ -23,6 +24,8 @@ const RATE: f64 = 200.0;
 const SECONDS: f64 = 30.0;
 /// Every way is taken a few times: links open, and owners load the conversation.
 const WARM_UP: Duration = Duration::from_secs(3);
+/// Sends before their order repeats.
+const SHUFFLED: usize = 8_192;
 
 const COLUMNS: &[Column] = &[
     ("fence", "fence"),
@@ -80,7 +83,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     for (at, tenant) in target.tenants.iter().enumerate() {
         stage.add(at, tenant, &mut sessions, senders, receivers).await?;
     }
-    stage.interleave();
+    stage.shuffle();
     let survey = Survey::new(target, 0..regions).await?;
     let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
 
@@ -149,16 +152,19 @@ impl Stage {
         Ok(())
     }
 
-    /// Orders the flows so that neighbours go to different homes, and every way has its turn before
-    /// any has a second one.
-    fn interleave(&mut self) {
-        let mut turns = BTreeMap::<Way, usize>::new();
-        let mut all: Vec<_> = self.ways.drain(..).zip(self.flows.drain(..)).collect();
-        all.sort_by_cached_key(|(way, _)| {
-            let turn = turns.entry(*way).and_modify(|turn| *turn += 1).or_default();
-            (*turn, way.from, way.durability, way.tenant, way.home)
+    /// Repeats the flows, each round in another order. In a fixed order some ways would always reach
+    /// their shard just after another's commit began, and others never.
+    fn shuffle(&mut self) {
+        let rounds = SHUFFLED.div_ceil(self.flows.len());
+        let mut order: Vec<_> = (0..rounds).flat_map(|_| 0..self.flows.len()).collect();
+        let (mut turns, random) = (BTreeMap::<Way, usize>::new(), RandomState::new());
+        // Every way has its turn before any has a second one.
+        order.sort_by_cached_key(|&flow| {
+            let turn = *turns.entry(self.ways[flow]).and_modify(|turn| *turn += 1).or_default();
+            (turn, random.hash_one((turn, flow)))
         });
-        (self.ways, self.flows) = all.into_iter().unzip();
+        let taken = order.into_iter().map(|flow| (self.ways[flow], self.flows[flow].clone()));
+        (self.ways, self.flows) = taken.unzip();
     }
 }
 

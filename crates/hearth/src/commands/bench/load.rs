@@ -23,6 +23,7 @@ const QUIET: Duration = Duration::from_secs(15);
 const LOOK_INTERVAL: Duration = Duration::from_millis(100);
 
 /// A session that sends, again and again.
+#[derive(Clone)]
 pub(super) struct Flow {
     pub(super) session: usize,
     pub(super) sends: Sends,
@@ -30,6 +31,7 @@ pub(super) struct Flow {
     pub(super) receivers: usize,
 }
 
+#[derive(Clone)]
 pub(super) enum Sends {
     /// Into this conversation.
     Messages(String),

@@ -59,7 +59,7 @@ pub(super) enum Bench {
     Presence(Common),
     /// Kill a region under load: the pause of its writers, and the parts of that pause
     #[command(after_help = "Example:\n  hearth bench failover --wan --report r.html\n\n\
-        Defaults: 15 seconds, 100 messages a second. A region of the local mesh is restored afterwards.")]
+        Defaults: 16 seconds, 100 messages a second. A region of the local mesh is restored afterwards.")]
     Failover(Failover),
 }
 

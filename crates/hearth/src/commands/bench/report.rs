@@ -103,6 +103,12 @@ impl Report {
         self.doubt(doubts::of_control(spread));
     }
 
+    /// Their share of the machine's CPUs during the run.
+    pub(super) fn other_programs(&mut self, share: f64) {
+        self.environment.insert("other programs", format!("{:.0} % of the CPUs", share * 100.0));
+        self.doubt(doubts::of_machine(share));
+    }
+
     /// For a terminal.
     pub(super) fn text(&self) -> String {
         let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
@@ -188,6 +194,7 @@ fn machine() -> BTreeMap<&'static str, String> {
     let arguments: Vec<_> =
         std::env::args_os().skip(1).map(|it| it.display().to_string()).collect();
     let gib = |(_, kib): (f64, f64)| format!("{:.1} GiB", kib / 1024.0 / 1024.0);
+    let now = time::UtcDateTime::now();
     let facts = [
         ("command", Some(format!("hearth {}", arguments.join(" ")))),
         ("version", Some(format!("{}, {build}", env!("CARGO_PKG_VERSION")))),
@@ -197,8 +204,7 @@ fn machine() -> BTreeMap<&'static str, String> {
         ("generator CPUs", usage::field("/proc/self/status", "Cpus_allowed_list")),
         ("memory", usage::machine_memory().map(gib)),
         ("kernel", read("/proc/sys/kernel/osrelease")),
-        ("load before", read("/proc/loadavg").and_then(|it| Some(it.split_once(' ')?.0.into()))),
-        ("began", Some(format!("{} UTC", time::UtcDateTime::now().truncate_to_second()))),
+        ("began", Some(format!("{} {:02}:{:02} UTC", now.date(), now.hour(), now.minute()))),
     ];
     facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))).collect()
 }

@@ -124,7 +124,7 @@ pub(super) async fn run(
     }
     if let Some(events) = target.admins.events_since(began_ms).await {
         let deaths = events.iter().filter(|event| event.kind == "node.down").count();
-        report.note(format!("During the load a node took another for dead {deaths} times."));
+        report.note(format!("False suspicions during the load: {deaths}."));
     }
     report.note("A ratio is acks a second over those of a bare group-commit server. CPU and bytes are for one message, idle work included.");
     Ok(())

@@ -79,6 +79,37 @@ pub(super) fn own_cpu() -> Option<Duration> {
     cpu_ns("/proc/thread-self".as_ref()).map(Duration::from_nanos)
 }
 
+/// Clock ticks of all CPUs so far.
+#[derive(Clone, Copy)]
+pub(super) struct Ticks {
+    all: f64,
+    /// Of neither this process, nor its ended children, nor the mesh. What a hypervisor took counts.
+    foreign: f64,
+}
+
+impl Ticks {
+    pub(super) fn now(mesh: Option<u32>) -> Option<Self> {
+        let numbers = |text: &str| text.split(' ').filter_map(|it| it.parse().ok()).collect();
+        let of_process = |pid: u32| {
+            let text = read_to_string(format!("/proc/{pid}/stat")).ok()?;
+            let fields: Vec<f64> = numbers(text.rsplit_once(')')?.1);
+            // utime, stime, cutime, cstime of proc_pid_stat(5).
+            Some(fields.get(10..14)?.iter().sum::<f64>())
+        };
+        let machine: Vec<f64> = numbers(read_to_string("/proc/stat").ok()?.lines().next()?);
+        let (all, idle) = (machine.get(..8)?.iter().sum(), machine[3] + machine[4]);
+        Some(Self {
+            all,
+            foreign: all - idle - of_process(std::process::id())? - of_process(mesh?)?,
+        })
+    }
+
+    /// The share of the machine that others have used since `before`.
+    pub(super) fn foreign_share(self, before: Self) -> f64 {
+        ((self.foreign - before.foreign) / (self.all - before.all).max(1.0)).max(0.0)
+    }
+}
+
 pub(super) fn resident_kib(pid: u32) -> Option<f64> {
     kib(&format!("/proc/{pid}/status"), "VmRSS")
 }

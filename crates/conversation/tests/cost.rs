@@ -1,0 +1,123 @@
+//! A guard against a slower message that reads no clock: valgrind counts the instructions and the
+//! allocations of one fixed path, on one thread.
+//!
+//! The path is all that the rules do for a message: its JSON is parsed, crosses the mesh, is decided,
+//! logged and projected, comes back in the feed, and is printed. Tasks, sockets and the store are
+//! not on it; `hearth bench throughput` measures those.
+
+#![allow(clippy::unwrap_used)]
+
+use std::hint::black_box;
+use std::io::Write as _;
+use std::process::Command;
+
+use hearth_conversation::log::LogFrame;
+use hearth_conversation::moving::DecisionContext;
+use hearth_conversation::projection::project;
+use hearth_conversation::sequencer::{Conversation, Decision};
+use hearth_conversation::shard::Starts;
+use wire::change::{Event, Recorded};
+use wire::client::event::{Envelope, MessagePayload};
+use wire::client::request::{Request, RequestBody};
+use wire::command::{Actor, UserCommand};
+use wire::stream::ToOwner;
+use wire::{
+    ConversationId, ConversationKind, Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId,
+};
+
+/// Of one message in the test build on x86-64: what was counted, and how much more may be. Another
+/// compiler or processor moves the instructions. When a change is worth its cost, write the new count.
+const INSTRUCTIONS: (f64, f64) = (110_000.0, 0.25);
+const ALLOCATIONS: (f64, f64) = (58.8, 0.05);
+
+const THIS_TEST: &str = "a_message_costs_no_more_instructions_and_allocations_than_it_did";
+/// Set in the process that valgrind counts: how many frames it commits.
+const FRAMES_VARIABLE: &str = "HEARTH_COST_FRAMES";
+const FRAMES: u64 = 50;
+const MESSAGES_PER_FRAME: u64 = 16;
+
+#[test]
+fn a_message_costs_no_more_instructions_and_allocations_than_it_did() {
+    if let Ok(frames) = std::env::var(FRAMES_VARIABLE) {
+        return commit(frames.parse().unwrap());
+    }
+    // The difference of two runs leaves out the start of the process.
+    let Some((short, long)) = counts(FRAMES).zip(counts(2 * FRAMES)) else {
+        assert!(std::env::var_os("HEARTH_CI").is_none(), "nothing may be skipped in CI: valgrind");
+        // Past the harness, which swallows what a passing test prints.
+        return writeln!(std::io::stderr(), "SKIPPED: the cost of a message needs valgrind")
+            .unwrap();
+    };
+    let limits = [("instructions", INSTRUCTIONS), ("allocations", ALLOCATIONS)];
+    let each = [0, 1].map(|at| (long[at] - short[at]) / (FRAMES * MESSAGES_PER_FRAME) as f64);
+    println!("a message: {:.0} instructions, {:.1} allocations", each[0], each[1]);
+    for (each, (what, (known, margin))) in each.into_iter().zip(limits) {
+        assert!(each > 0.0, "no {what} were counted");
+        assert!(each <= known * (1.0 + margin), "{each:.1} {what} a message; it was {known}");
+    }
+}
+
+/// Instructions and allocations of a process that commits so many frames; none without valgrind.
+fn counts(frames: u64) -> Option<[f64; 2]> {
+    let count = |options: &[&str], label: &str| {
+        let mut valgrind = Command::new("valgrind");
+        valgrind.args(options).arg(std::env::current_exe().unwrap()).args(["--exact", THIS_TEST]);
+        let output = valgrind.env(FRAMES_VARIABLE, frames.to_string()).output().ok()?;
+        let told = String::from_utf8_lossy(&output.stderr);
+        assert!(output.status.success(), "{told}");
+        let (_, after) = told.split_once(label).unwrap_or_else(|| panic!("no {label} in {told}"));
+        after.split_whitespace().next()?.replace(',', "").parse().ok()
+    };
+    let instructions = count(&["--tool=callgrind", "--callgrind-out-file=/dev/null"], "refs:")?;
+    Some([instructions, count(&["--tool=memcheck"], "total heap usage:")?])
+}
+
+fn commit(frames: u64) {
+    let shard =
+        ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::MultiRegion, n: 0 };
+    let id = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
+    let actor =
+        Actor { tenant: "demo".parse().unwrap(), user: "ann".parse().unwrap(), device: None };
+    let (epoch, now_ms) = (Epoch(1), 1_700_000_000_000);
+    let starts: Starts = [(epoch, Slot(0))].into_iter().collect();
+    let context = DecisionContext { now_ms, shard, epoch, starts: &starts, edit_window_ms: None };
+    let mut group = Conversation::empty(id);
+    let mut decide = |command, slot| {
+        let Decision::Commit(changes) = group.decide(context, &actor, command, None) else {
+            panic!("it was not committed")
+        };
+        changes.iter().for_each(|change| group.apply(change, Position { epoch, slot }).unwrap());
+        changes.into_iter().map(Recorded::from)
+    };
+    let founding = UserCommand::CreateGroup { name: "tea".into(), members: Vec::new() };
+    decide(founding.into(), Slot(0)).for_each(drop);
+    for slot in (1..=frames).map(Slot) {
+        let sends = (0..MESSAGES_PER_FRAME).map(|n| sent(id, &actor, &format!("m-{}-{n}", slot.0)));
+        let changes = sends.flat_map(|command| decide(command, slot)).collect();
+        let frame = LogFrame { epoch, slot, ts_ms: now_ms, changes, receipts: Vec::new() };
+        black_box((frame.to_bytes(), project(&frame)));
+        for fed in frame.changes.iter().map(|it| Recorded::from_bytes(it.bytes().clone()).unwrap())
+        {
+            let Event::Message(message) = &fed.event else { panic!("it is no message") };
+            let payload = MessagePayload::new(&fed, message);
+            black_box(Envelope::of_change(&fed, "message.new", payload).to_json());
+        }
+    }
+}
+
+/// A client's frame, as the owner gets it.
+fn sent(id: ConversationId, actor: &Actor, name: &str) -> wire::command::Command {
+    let body = "x".repeat(256);
+    let text = format!(
+        r#"{{"type":"message.send","conversation_id":"{id}","client_msg_id":"{name}","payload":{{"body":"{body}"}}}}"#
+    );
+    let RequestBody::Send { conversation, draft } = Request::parse(&text).unwrap().body else {
+        panic!("it is no send")
+    };
+    let (actor, command) = (actor.clone(), UserCommand::Send(draft).into());
+    let bytes = ToOwner::Command { rid: 2, actor, conversation, command }.to_bytes();
+    let ToOwner::Command { command, .. } = ToOwner::from_bytes(&bytes).unwrap() else {
+        panic!("it is no command")
+    };
+    command
+}

@@ -1,0 +1,155 @@
+//! `hearth bench`, briefly and on a small scale. No story judges a speed: each asks that the right
+//! things are measured, and that a run says what is wrong with it.
+
+use std::io::{BufRead as _, BufReader};
+use std::path::Path;
+use std::process::{Child, Command, Stdio};
+use std::time::Duration;
+
+use hearth_stories::eventually;
+use hearth_stories::mesh::{Mesh, hearth};
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
+use serde_json::{Value, json};
+
+fn result(stdout: &[u8]) -> Value {
+    let text = String::from_utf8_lossy(stdout);
+    serde_json::from_str(text.lines().last().unwrap_or_default()).unwrap()
+}
+
+fn bench(mesh: &Mesh, line: &str) -> Value {
+    let args: Vec<_> = ["bench"].into_iter().chain(line.split(' ')).chain(["--json"]).collect();
+    result(mesh.must(&args).as_bytes())
+}
+
+fn rows(result: &Value) -> &[Value] {
+    result["rows"].as_array().unwrap()
+}
+
+fn figure(row: &Value, key: &str) -> f64 {
+    row[key].as_f64().unwrap_or_else(|| panic!("no {key} in {row}"))
+}
+
+fn doubts(result: &Value, what: &str) -> bool {
+    result["trusted"] == false && result["why"].to_string().contains(what)
+}
+
+/// A run that has come to this step.
+fn at_step(mut command: Command, step: &str) -> Child {
+    let mut run = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut told = BufReader::new(run.stderr.as_mut().unwrap()).lines().map(Result::unwrap);
+    assert!(told.any(|line| line == format!("bench: {step}")), "it never came to {step}");
+    run
+}
+
+fn signal(pid: u32, signal: Signal) {
+    kill(Pid::from_raw(pid.try_into().unwrap()), signal).unwrap();
+}
+
+/// The command where no mesh runs, with its temporary files in `dir`.
+fn alone(dir: &Path, line: &str) -> Command {
+    let mut command = Command::new(hearth());
+    command.arg("bench").args(line.split(' ')).arg("--json").env_remove("HEARTH_DATA");
+    command.env("TMPDIR", dir).env("XDG_DATA_HOME", dir);
+    command
+}
+
+#[test]
+fn latency_has_every_way_beside_a_control_that_knows_its_length() {
+    let (mesh, dir) = (Mesh::up_with(&["--wan"]), tempfile::tempdir().unwrap());
+    let page = dir.path().join("r.html");
+    let local = bench(&mesh, &format!("latency --seconds 1 --rate 54 --report {}", page.display()));
+    assert_eq!((&local["bench"], &local["world"]), (&json!("latency"), &json!("three-regions")));
+    assert!(doubts(&local, "too few samples"), "{local}");
+    let page = std::fs::read_to_string(page).unwrap();
+    assert_eq!(page.matches("<table class=matrix>").count(), 6);
+    assert!(page.contains("<svg") && !page.contains("<script") && !page.contains("src="));
+
+    let tokens = dir.path().join("tokens");
+    std::fs::write(&tokens, ["ann", "bob"].map(|user| mesh.token(user)).join("\n")).unwrap();
+    let edges = mesh.regions().iter().map(|it| mesh.edge(it)).collect::<Vec<_>>().join(" ");
+    let from_outside =
+        format!("latency --seconds 1 --edge {edges} --token-file {}", tokens.display());
+    for result in [local, bench(&mesh, &from_outside)] {
+        assert_eq!(rows(&result).len(), 2 * 3 * 3 * 3, "{result}");
+        assert!(rows(&result).iter().all(|row| figure(row, "n") > 0.0), "{result}");
+        let way = json!(["ap-south", "eu-west", "us-east", "multi-region"]);
+        let is_it =
+            |row: &&Value| json!([row["from"], row["home"], row["to"], row["durability"]]) == way;
+        let row = rows(&result).iter().find(is_it).unwrap();
+        // The delays of the world: to the home, twice to its nearest neighbour and back, and on.
+        let least = 62.0 + 4.0 * 34.0 + 34.0;
+        assert!(
+            figure(row, "p50_ms") >= least && figure(row, "control_p50_ms") > least * 0.8,
+            "{row}"
+        );
+        let ratio = figure(row, "p50_ms") / figure(row, "control_p50_ms");
+        assert!((ratio - figure(row, "ratio_p50")).abs() < 0.01, "{row}");
+    }
+}
+
+#[test]
+fn a_stall_shows_in_every_send_that_it_held_up_and_ctrl_c_keeps_the_figures() {
+    let mesh = Mesh::up_with(&["--world", "one-region"]);
+    let args = ["bench", "latency", "--seconds", "600", "--rate", "100", "--json"];
+    let run = at_step(mesh.command(&args), "latency");
+    let wait = |ms| std::thread::park_timeout(Duration::from_millis(ms));
+    // Past the warm-up. Then the generator itself stands still, and sends nothing.
+    wait(3_200);
+    signal(run.id(), Signal::SIGSTOP);
+    wait(1_000);
+    signal(run.id(), Signal::SIGCONT);
+    wait(2_000);
+    signal(run.id(), Signal::SIGINT);
+    let output = run.wait_with_output().unwrap();
+    let result = result(&output.stdout);
+    assert!(!output.status.success());
+    assert!(doubts(&result, "SIGINT") && doubts(&result, "ms late"), "{result}");
+    // Counted from the real send, no message would have taken long.
+    assert!(figure(&rows(&result)[0], "p99_ms") > 500.0, "{result}");
+}
+
+#[test]
+fn failover_takes_the_pause_apart_and_gives_the_region_back() {
+    let mesh = Mesh::up();
+    let result = bench(&mesh, "failover --seconds 2 --rate 20 --region us-east");
+    let writers: Vec<_> = rows(&result).iter().map(|row| row["from"].clone()).collect();
+    assert_eq!(writers, ["eu-west", "ap-south"]);
+    for row in rows(&result) {
+        assert_eq!((figure(row, "lost"), figure(row, "n")), (0.0, 20.0), "{row}");
+        assert!(figure(row, "pause_ms") > 0.0 && figure(row, "claim_ms") >= 0.0, "{row}");
+    }
+    assert!(!mesh.must(&["region", "status", "--json"]).contains("killed"));
+}
+
+#[test]
+fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
+    let dir = tempfile::tempdir().unwrap();
+    for (line, ours, control) in [
+        ("throughput --seconds 0.2 --senders 2 --rate-max 200", "cpu_us", "control_cpu_us"),
+        ("fanout --seconds 0.3 --receivers 20", "deliveries_per_s", "control_deliveries_per_s"),
+        ("idle --receivers 2 --conversations 2 --tls", "sessions", "control_user_kib"),
+        ("storm --receivers 40", "resumed_ms", "control_back_ms"),
+        ("presence --seconds 0.5 --rate 20", "p50_ms", "control_p50_ms"),
+    ] {
+        let output = alone(dir.path(), &format!("{line} --world one-region")).output().unwrap();
+        assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
+        let result = result(&output.stdout);
+        assert!(!rows(&result).is_empty() && !doubts(&result, "sends,"), "{result}");
+        for row in rows(&result) {
+            assert!(figure(row, ours) > 0.0 && row[control].is_number(), "{line}: {row}");
+        }
+        assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "{line} leaves files");
+    }
+}
+
+#[tokio::test]
+async fn a_mesh_of_its_own_does_not_outlive_a_killed_benchmark() {
+    let dir = tempfile::tempdir().unwrap();
+    let mut run = at_step(alone(dir.path(), "storm --receivers 40"), "opening the sessions");
+    let data = std::fs::read_dir(dir.path()).unwrap().next().unwrap().unwrap().path();
+    assert!(data.join("hearth.json").exists());
+    run.kill().unwrap();
+    run.wait().unwrap();
+    eventually("its end", || async { (!data.join("hearth.json").exists()).then_some(()) }).await;
+}
