@@ -69,12 +69,14 @@ async fn beside_and_after(
     attackers.shutdown().await;
     println!(
         "{what}: {:.1} times slower: p99 {:.1?} before, {:.1?} beside it; p50 {:.1?}, {:.1?}; \
-         memory {} MB more",
+         longest {:.1?}, {:.1?}; memory {} MB more",
         during.p99.as_secs_f64() / before.p99.as_secs_f64(),
         before.p99,
         during.p99,
         before.p50,
         during.p50,
+        before.max,
+        during.max,
         cost / MB,
     );
     assert!(cost < MEMORY_MAX, "{what} costs {cost} bytes of memory");

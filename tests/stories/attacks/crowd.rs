@@ -1,11 +1,13 @@
 //! Honest users who talk, each in a conversation of their own.
 
+use std::sync::LazyLock;
 use std::time::{Duration, Instant};
 
-use futures_util::future::join_all;
+use futures_util::future::try_join_all;
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::{Got, Socket};
+use tokio::runtime::{Builder, Runtime};
 
 use crate::group;
 
@@ -14,6 +16,11 @@ const USERS: usize = 5;
 /// second.
 const MESSAGES: usize = 80;
 const PAUSE: Duration = Duration::from_millis(55);
+
+/// Of the honest users' sockets and timers. In the attackers' runtime they would wait for the
+/// attackers' own work, and that would count against the mesh.
+static RUNTIME: LazyLock<Runtime> =
+    LazyLock::new(|| Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap());
 
 pub(super) struct Crowd {
     edge: String,
@@ -31,6 +38,7 @@ struct Honest {
 pub(super) struct Times {
     pub(super) p50: Duration,
     pub(super) p99: Duration,
+    pub(super) max: Duration,
 }
 
 fn name(n: usize) -> String {
@@ -43,7 +51,9 @@ impl Crowd {
         for n in 0..USERS {
             let token = mesh.token(&name(n));
             let conversation = group(edge, &token, "tea", &[]).await;
-            let socket = Socket::session(edge, &token).await;
+            let (at, shown) = (edge.to_owned(), token.clone());
+            let socket = RUNTIME.spawn(async move { Socket::session(&at, &shown).await });
+            let socket = socket.await.unwrap();
             users.push(Honest { token, socket, conversation, sent: 0 });
         }
         Self { edge: edge.to_owned(), users }
@@ -56,10 +66,21 @@ impl Crowd {
 
     /// All of them send, and nobody is refused.
     pub(super) async fn talk(&mut self) -> Times {
-        let times = join_all(self.users.iter_mut().map(Honest::talk)).await;
-        let mut times = times.concat();
+        // In step with each other they would all meet the same stall, and p99 would be the maximum.
+        let talks = self.users.drain(..).zip(0..).map(|(mut user, n)| {
+            RUNTIME.spawn(async move {
+                tokio::time::sleep(PAUSE * n / USERS as u32).await;
+                (user.talk().await, user)
+            })
+        });
+        let mut times = Vec::new();
+        for (theirs, user) in try_join_all(talks).await.unwrap() {
+            times.extend(theirs);
+            self.users.push(user);
+        }
         times.sort_unstable();
-        Times { p50: times[times.len() / 2], p99: times[times.len() * 99 / 100] }
+        let at = |percent: usize| times[(times.len() * percent / 100).min(times.len() - 1)];
+        Times { p50: at(50), p99: at(99), max: at(100) }
     }
 
     /// Somebody new comes in, and everything that was said is there, once and in order.

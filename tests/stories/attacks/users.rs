@@ -109,7 +109,7 @@ impl Mallory {
     }
 }
 
-#[tokio::test(flavor = "multi_thread")]
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn honest_users_are_served_beside_a_greedy_one() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();
