@@ -143,6 +143,20 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
     }
 }
 
+#[test]
+fn a_mesh_of_its_own_that_cannot_start_ends_the_run() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = alone(dir.path(), "latency --server-cpus 4095").output().unwrap();
+    assert_eq!((output.status.code(), output.stdout.len()), (Some(1), 0));
+    assert!(String::from_utf8_lossy(&output.stderr).contains("the mesh did not start"));
+    // Its parent still holds the pipe.
+    let mut up = Command::new(hearth());
+    up.args(["up", "--supervised", "--world", "none", "--data"]).arg(dir.path());
+    let mut up = up.stdin(Stdio::piped()).stderr(Stdio::null()).spawn().unwrap();
+    let _held = up.stdin.take();
+    assert_eq!(up.wait().unwrap().code(), Some(1));
+}
+
 #[tokio::test]
 async fn a_mesh_of_its_own_does_not_outlive_a_killed_benchmark() {
     let dir = tempfile::tempdir().unwrap();

@@ -41,6 +41,8 @@ const BARE_SERVER: (&str, &str) = (
     "crates/hearth/src/commands/bench/control/server.rs",
     "the control of the benchmarks, which must have nothing of ours below it",
 );
+const STDIN: (&str, &str) =
+    ("crates/hearth/src/interrupt.rs", "a runtime that ends would wait for this read for ever");
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
 
@@ -77,7 +79,7 @@ const BANS: &[Ban] = &[
     ban(("thread", "spawn"), &[], &[], "a supervised task; `spawn_blocking` for work that blocks"),
     ban(
         ("thread", "Builder"),
-        &[COMMITTER, REPAIR, SIMULATOR],
+        &[COMMITTER, REPAIR, SIMULATOR, STDIN],
         &[],
         "a supervised task; `spawn_blocking` for work that blocks",
     ),

@@ -65,3 +65,16 @@ impl Interrupts {
         .await
     }
 }
+
+/// Sends this process SIGTERM when its stdin closes.
+///
+/// # Errors
+/// When the operating system has no threads.
+pub(crate) fn terminate_when_stdin_closes() -> io::Result<()> {
+    let wait = || {
+        // A stdin that cannot be read is as good as closed.
+        let _ = io::copy(&mut io::stdin(), &mut io::sink());
+        signal_hook::low_level::raise(signal_hook::consts::SIGTERM)
+    };
+    std::thread::Builder::new().name("stdin".into()).spawn(wait).map(drop)
+}

@@ -76,10 +76,10 @@ struct Costs {
 
 /// As docs/performance.md has them.
 const MEASURED: Costs = Costs {
-    edge_cpu_us: 25.0,
+    edge_cpu_us: 36.0,
     core_cpu_us: 35.0,
     delivery_cpu_us: 7.0,
-    session_kib: 16.0,
+    session_kib: 20.6,
     delivery_bytes: 650.0,
     crossing_bytes: 550.0,
     history_bytes: 369.0,

@@ -106,10 +106,7 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     // Before anything is touched. From here on a signal ends it in order, also while it starts.
     let mut signals = control.block_on(async { Signals::listen() }).context("signals")?;
     if options.supervised {
-        control.spawn_blocking(|| {
-            let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
-            signal_hook::low_level::raise(signal_hook::consts::SIGTERM)
-        });
+        crate::interrupt::terminate_when_stdin_closes()?;
     }
     ::node::telemetry::init(
         ::node::telemetry::LogFormat::Text,

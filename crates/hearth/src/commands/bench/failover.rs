@@ -14,7 +14,7 @@ use super::load::{Flow, Load, Pace, Sample, Sends};
 use super::options::{Failover, How};
 use super::report::{Column, Plot, Report};
 use super::samples::{Samples, ratio};
-use super::sessions::{Role, Sessions};
+use super::sessions::{Login, Role, Sessions};
 use super::target::{Group, Target, Tenant};
 use super::{Run, doubts};
 use crate::api::client::Control;
@@ -100,23 +100,10 @@ pub(super) async fn run(
     );
 
     run.progress.step("making groups and sessions");
-    let members = 0..senders + receivers;
-    let group =
-        |_| Group { home, durability: Durability::MultiRegion, owner: 0, members: members.clone() };
-    let ids = tenant.groups(&(0..GROUPS).map(group).collect::<Vec<_>>()).await?;
     let region_of = |user: usize| others[user % others.len()];
-    let logins: Vec<_> = members.map(|user| tenant.login(user, region_of(user))).collect();
-    let mut sessions = Sessions::new();
-    sessions.open(&tenant.trust, &logins[..senders], Role::Sender).await?;
-    sessions.open(&tenant.trust, &logins[senders..], Role::Receiver).await?;
-    let flows = ids.iter().flat_map(|id| {
-        (0..senders).map(|session| Flow {
-            session,
-            sends: Sends::Messages(id.to_string()),
-            receivers,
-        })
-    });
-    let flows: Vec<_> = flows.collect();
+    let logins: Vec<_> =
+        (0..senders + receivers).map(|it| tenant.login(it, region_of(it))).collect();
+    let (ids, mut sessions, flows) = stage(tenant, home, &logins, senders).await?;
 
     let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
     let load = Load {
@@ -132,11 +119,8 @@ pub(super) async fn run(
             *outage = Some(Outage { dir: local.dir.clone(), region: name.clone() });
         }
         let at = (Instant::now(), node::clock::unix_ms());
-        Some(
-            lose(&control, options.how, name, &ids, &tenant.regions[others[0]].name)
-                .await
-                .map(|()| at),
-        )
+        let next = &tenant.regions[others[0]].name;
+        Some(lose(&control, options.how, name, &ids, next).await.map(|()| at))
     };
     let mut samples = Vec::new();
     let keep = |sample: Sample| samples.extend(sample.receiver.is_none().then_some(sample));
@@ -161,6 +145,28 @@ pub(super) async fn run(
     report.note("The ratio is p50 after the pause over p50 before it: the successor is elsewhere, and so is its quorum.");
     timeline(report, &acked, parts, &how);
     Ok(())
+}
+
+/// Groups at this home, and sessions of which the first ones write into all groups.
+async fn stage(
+    tenant: &Tenant,
+    home: usize,
+    logins: &[Login],
+    senders: usize,
+) -> anyhow::Result<(Vec<ConversationId>, Sessions, Vec<Flow>)> {
+    let (durability, receivers) = (Durability::MultiRegion, logins.len() - senders);
+    let group = |_| Group { home, durability, owner: 0, members: 0..logins.len() };
+    let ids = tenant.groups(&(0..GROUPS).map(group).collect::<Vec<_>>()).await?;
+    let mut sessions = Sessions::new();
+    sessions.open(&tenant.trust, &logins[..senders], Role::Sender).await?;
+    sessions.open(&tenant.trust, &logins[senders..], Role::Receiver).await?;
+    // Senders and groups both take turns, so that no shard is without a send for long.
+    let flow = |n: usize| {
+        let sends = Sends::Messages(ids[(n + n / senders) % GROUPS].to_string());
+        Flow { session: n % senders, sends, receivers }
+    };
+    let flows = (0..GROUPS * senders).map(flow).collect();
+    Ok((ids, sessions, flows))
 }
 
 async fn lose(

@@ -4,8 +4,9 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use tempfile::TempDir;
-use toml::{Table, Value};
+use toml::Table;
 use topology::World;
+use wire::ZoneId;
 
 use super::super::control::child::Child;
 use super::super::options::{Common, Needs};
@@ -52,7 +53,7 @@ impl OwnMesh {
         command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
         let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
         let about = format!("`hearth up {}` of its own, without rate limits", flags.join(" "));
-        Ok(Self { _up: up, dir, tenants: fences.into_iter().map(str::to_owned).collect(), about })
+        Ok(Self { _up: up, dir, tenants: fences.into_iter().map(tenant).collect(), about })
     }
 
     pub(super) fn dir(&self) -> &Path {
@@ -60,24 +61,32 @@ impl OwnMesh {
     }
 }
 
-/// The regions and links of a world, with a copy of its first tenant's zone for each fence.
+fn tenant(fence: &str) -> String {
+    format!("bench-{fence}")
+}
+
+/// The world with other tenants: one for each fence, in a copy of the first tenant's zone.
 fn for_load(text: &str, fences: &[&str]) -> anyhow::Result<String> {
     let checked = World::parse(text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
     let first = checked.tenants.first().context("it has no tenant")?;
-    let at = checked.zones.iter().position(|zone| zone.id == first.zone);
     let mut world: Table = text.parse()?;
-    let zone = at.and_then(|at| world.get("zone")?.get(at)?.as_table().cloned());
-    let zone = zone.context("its first tenant has no zone")?;
-    let (mut zones, mut tenants) = (Vec::new(), Vec::new());
-    for (id, &fence) in (1..).zip(fences) {
-        let mut zone = zone.clone();
-        zone.extend([("id".into(), Value::Integer(id))]);
-        zone.extend(["name", "fence"].map(|key| (key.into(), fence.into())));
-        zones.push(zone);
-        let mut tenant = Table::from_iter(LIMITS.map(|key| (key.into(), Value::Integer(65_535))));
-        tenant.extend(["name", "zone"].map(|key| (key.into(), fence.into())));
-        tenant.insert("durability".into(), first.durability.to_string().into());
-        tenants.push(tenant);
+    let mut zones: Vec<Table> = world.remove("zone").context("it has no zone")?.try_into()?;
+    let at = checked.zones.iter().position(|zone| zone.id == first.zone);
+    let mut zone = zones.remove(at.expect("a checked world has the zones of its tenants"));
+    let mut free_ids = (1..).filter(|id| checked.zone(ZoneId(*id)).is_none());
+    let mut tenants = Vec::new();
+    for &fence in fences {
+        let mut limits =
+            Table::from_iter(LIMITS.map(|key| (key.into(), u32::from(u16::MAX).into())));
+        limits.extend(["name", "zone"].map(|key| (key.into(), tenant(fence).into())));
+        limits.insert("durability".into(), first.durability.to_string().into());
+        tenants.push(limits);
+        zone.insert(
+            "id".into(),
+            i64::from(free_ids.next().context("it has too many zones")?).into(),
+        );
+        zone.extend([("name".into(), tenant(fence).into()), ("fence".into(), fence.into())]);
+        zones.push(zone.clone());
     }
     world.remove("issuer");
     world.extend([("zone".into(), zones.into()), ("tenant".into(), tenants.into())]);
@@ -91,12 +100,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_shipped_world_gets_a_zone_for_each_fence() {
+    fn every_shipped_world_gets_a_tenant_for_each_fence() {
         for (name, text) in topology::world::SHIPPED {
             let world = World::parse(&for_load(text, &["read", "lease"]).unwrap()).unwrap();
-            let fences: Vec<_> = world.zones.iter().map(|zone| zone.fence).collect();
-            assert_eq!(fences, [Fence::Read, Fence::Lease], "{name}");
-            assert_eq!(world.regions, World::shipped(name).unwrap().regions);
+            let shipped = World::shipped(name).unwrap();
+            let zones = world.tenants.iter().map(|tenant| world.zone(tenant.zone).unwrap());
+            let regions = &shipped.zone(shipped.tenants[0].zone).unwrap().regions;
+            let found: Vec<_> = zones.map(|zone| (zone.fence, &zone.regions)).collect();
+            assert_eq!(found, [(Fence::Read, regions), (Fence::Lease, regions)], "{name}");
             assert_eq!(world.tenants[1].limits.sends_per_second, u16::MAX);
         }
     }
