@@ -397,6 +397,9 @@ impl Replicas for Arc<Shared> {
     fn distance(&self, from: RegionId, to: RegionId) -> Duration {
         if from == to {
             Duration::ZERO
+        } else if !self.is_open(to) {
+            // Asked last, as a driver asks a host that is down: its refusal costs a round trip.
+            Duration::MAX
         } else {
             self.delay(from, to).unwrap_or(Duration::from_nanos(1))
         }

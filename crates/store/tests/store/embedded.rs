@@ -92,6 +92,23 @@ async fn far_regions_keep_the_contract_too_and_cost_a_round_trip() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_read_does_not_wait_for_a_near_replica_that_is_dead() {
+    let dir = tempfile::tempdir().unwrap();
+    // Region 2 is the nearest, but no answer ever comes back from there.
+    let delay = |from: RegionId, to: RegionId| match (from.0, to.0) {
+        (2, _) => Duration::from_secs(86_400),
+        (_, 2) => Duration::from_millis(1),
+        _ => Duration::from_millis(2),
+    };
+    let options = EmbeddedOptions { delay: Some(Arc::new(delay)), ..options(dir.path()) };
+    let (embedded, _) = Embedded::open(options).unwrap();
+    embedded.kill(RegionId(2));
+    let store = embedded.store(RegionId(1));
+    let read = store.fence(shard(Durability::MultiRegion));
+    tokio::time::timeout(Duration::from_secs(60), read).await.unwrap().unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_is_there_after_an_orderly_close() {
     let dir = tempfile::tempdir().unwrap();
     for round in 0..3 {
