@@ -58,7 +58,10 @@ fn alone(dir: &Path, line: &str) -> Command {
 fn latency_has_every_way_beside_a_control_that_knows_its_length() {
     let (mesh, dir) = (Mesh::up_with(&["--wan"]), tempfile::tempdir().unwrap());
     let page = dir.path().join("r.html");
-    let local = bench(&mesh, &format!("latency --seconds 1 --rate 54 --report {}", page.display()));
+    let local = bench(
+        &mesh,
+        &format!("latency --reloaded --seconds 1 --rate 54 --report {}", page.display()),
+    );
     assert_eq!((&local["bench"], &local["world"]), (&json!("latency"), &json!("three-regions")));
     assert!(doubts(&local, "too few samples"), "{local}");
     let page = std::fs::read_to_string(page).unwrap();
@@ -120,6 +123,12 @@ fn failover_takes_the_pause_apart_and_gives_the_region_back() {
         assert!(figure(row, "pause_ms") > 0.0 && figure(row, "claim_ms") >= 0.0, "{row}");
     }
     assert!(!mesh.must(&["region", "status", "--json"]).contains("killed"));
+    mesh.must(&["region", "kill", "us-east"]);
+    assert!(!mesh.run(&["bench", "failover", "--region", "us-east"]).status.success());
+    assert!(
+        mesh.must(&["region", "status", "--json"]).contains("killed"),
+        "it is not the run's to restore"
+    );
 }
 
 #[test]
@@ -128,7 +137,7 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
     for (line, ours, control) in [
         ("throughput --seconds 0.2 --senders 2 --rate-max 200", "cpu_us", "control_cpu_us"),
         ("fanout --seconds 0.3 --receivers 20", "deliveries_per_s", "control_deliveries_per_s"),
-        ("idle --receivers 2 --conversations 2 --tls", "sessions", "control_user_kib"),
+        ("idle --receivers 10 --conversations 1 --tls", "sessions", "control_user_kib"),
         ("storm --receivers 40", "resumed_ms", "control_back_ms"),
         ("presence --seconds 0.5 --rate 20", "p50_ms", "control_p50_ms"),
     ] {
@@ -137,7 +146,12 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
         let result = result(&output.stdout);
         assert!(!rows(&result).is_empty() && !doubts(&result, "sends,"), "{result}");
         for row in rows(&result) {
-            assert!(figure(row, ours) > 0.0 && row[control].is_number(), "{line}: {row}");
+            // The memory of so few sessions may be lost in the allocator's steps, and is null then.
+            let is_there = |it: &Value| it.is_number() || line.starts_with("idle");
+            assert!(
+                figure(row, ours) > 0.0 && row.get(control).is_some_and(is_there),
+                "{line}: {row}"
+            );
         }
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "{line} leaves files");
     }

@@ -129,7 +129,7 @@ mod tests {
 
     #[test]
     fn wrong_use_ends_with_2() {
-        let wrong: [&[&str]; 28] = [
+        let wrong: [&[&str]; 29] = [
             &[],
             &["nonsense"],
             &["token"],
@@ -145,6 +145,7 @@ mod tests {
             &["bench", "latency", "--seconds", "nan"],
             &["bench", "latency", "--edge", "http://e"],
             &["bench", "idle", "--edge", "http://e", "--token-file", "t", "--wan"],
+            &["bench", "latency", "--edge", "http://u:secret@e", "--token-file", "t"],
             &["region"],
             &["region", "kill"],
             &["conversation", "move", "cnv_x", "--to", "eu-west"],

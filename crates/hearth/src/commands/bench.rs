@@ -109,11 +109,13 @@ async fn measure_and_report(bench: &Bench) -> anyhow::Result<()> {
         }
     };
     let restored = match outage {
-        Some(outage) => outage.restore(&run).await,
+        Some(outage) => outage.restore(&run, &mut interrupts).await,
         None => Ok(()),
     };
     run.progress.finish();
     if let Err(error) = &outcome {
+        // Only one error is returned, and this one must not be lost.
+        restored.as_ref().err().into_iter().for_each(out::complain);
         if report.is_empty() && !error.is::<Interrupted>() {
             return outcome;
         }
@@ -137,7 +139,7 @@ async fn measure(
         report.describe(&target, run.common);
         let before = Ticks::now(target.pid());
         match bench {
-            Bench::Latency(_) => latency::run(run, &target, report).await?,
+            Bench::Latency(options) => latency::run(run, options, &target, report).await?,
             Bench::Throughput(options) => throughput::run(run, options, &target, report).await?,
             Bench::Fanout(options) => fanout::run(run, options, &target, report).await?,
             Bench::Idle(options) => idle::run(run, options, &target, report).await?,

@@ -78,7 +78,7 @@ struct Costs {
 const MEASURED: Costs = Costs {
     edge_cpu_us: 36.0,
     core_cpu_us: 35.0,
-    delivery_cpu_us: 7.0,
+    delivery_cpu_us: 9.0,
     session_kib: 20.6,
     delivery_bytes: 650.0,
     crossing_bytes: 550.0,

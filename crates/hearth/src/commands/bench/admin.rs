@@ -7,14 +7,13 @@ use std::time::Duration;
 
 use client::http::Plain;
 use serde::Deserialize;
+use serde_json::Value;
 
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 
 pub(super) struct Admins {
     http: Plain,
     urls: Vec<String>,
-    /// How many of them count for themselves. Those of one process all show the same counters.
-    processes: usize,
 }
 
 /// A line of the console's timeline.
@@ -51,12 +50,8 @@ impl Traffic {
 }
 
 impl Admins {
-    pub(super) fn of_nodes(urls: Vec<String>) -> Self {
-        Self { http: Plain::new(Arc::new(net::OsNet)), processes: urls.len(), urls }
-    }
-
-    pub(super) fn of_one_process(urls: Vec<String>) -> Self {
-        Self { processes: 1, ..Self::of_nodes(urls) }
+    pub(super) fn new(urls: Vec<String>) -> Self {
+        Self { http: Plain::new(Arc::new(net::OsNet)), urls }
     }
 
     /// Milliseconds between two regions, or inside one: of the fastest link, as QUIC measures it.
@@ -86,11 +81,14 @@ impl Admins {
     }
 
     pub(super) async fn traffic(&self) -> Option<Traffic> {
-        let mut text = None::<String>;
-        for url in self.urls.iter().take(self.processes) {
-            text.get_or_insert_default().push_str(&self.get(url, "/metrics").await?);
+        // Only `hearth up` lists a region's nodes. All its listeners show the counters of one process.
+        let status: Value =
+            serde_json::from_str(&self.get(self.urls.first()?, "/status").await?).ok()?;
+        let processes = if status["nodes"].is_array() { 1 } else { self.urls.len() };
+        let mut text = String::new();
+        for url in &self.urls[..processes] {
+            text += &self.get(url, "/metrics").await?;
         }
-        let text = text?;
         Some(Traffic {
             bytes_inside: sum(&text, "hearth_mesh_sent_bytes_total", "own-region"),
             bytes_across: sum(&text, "hearth_mesh_sent_bytes_total", "other-region"),

@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use anyhow::bail;
 use serde_json::{Map, Value, json};
 
 use super::load::{Flow, Load, Pace, Sends};
@@ -18,9 +17,10 @@ const SESSIONS: usize = 5_000;
 const MEMBERS: usize = 50;
 
 pub(super) struct Crowd {
-    /// One for each session.
+    /// One for each session. Those of a user are neighbours, so any stretch has its share of users.
     pub(super) logins: Vec<Login>,
     pub(super) users: usize,
+    devices: usize,
     pub(super) conversations: usize,
     /// For each [`MEMBERS`] users: their conversations, as `sync` names them.
     cursors: Vec<Value>,
@@ -37,10 +37,9 @@ impl Crowd {
     ) -> anyhow::Result<Self> {
         let tenant = target.tenant();
         let sessions = run.common.receivers_or(run.common.senders_or(SESSIONS));
-        let users = sessions.div_ceil(options.devices.into());
-        if tenant.distinct(users) < users {
-            bail!("{sessions} sessions need {users} tokens: give more, or lower --receivers");
-        }
+        let devices = usize::from(options.devices);
+        let users = sessions.div_ceil(devices);
+        tenant.has_users(users)?;
         let conversations = usize::from(options.conversations.unwrap_or(conversations));
         report.load(
             json!({"sessions": sessions, "users": users, "conversations_per_user": conversations}),
@@ -62,9 +61,9 @@ impl Crowd {
             let theirs = &ids[at * conversations..][..conversations];
             Map::from_iter(theirs.iter().map(|id| (id.to_string(), json!(0)))).into()
         });
-        let of_users: Vec<_> = (0..users).map(|user| tenant.login(user, 0)).collect();
-        let logins = of_users.iter().cycle().take(sessions).cloned().collect();
-        Ok(Self { logins, users, conversations, cursors: cursors.collect() })
+        let logins = (0..users).flat_map(|user| vec![tenant.login(user, 0); devices]);
+        let logins = logins.take(sessions).collect();
+        Ok(Self { logins, users, devices, conversations, cursors: cursors.collect() })
     }
 
     /// Each of these sessions catches up: by `resume` if there are tickets, and else by `sync`.
@@ -77,7 +76,7 @@ impl Crowd {
         tickets: Option<&[String]>,
     ) -> Option<String> {
         let flow = |session: usize| {
-            let after = &self.cursors[session % self.users / MEMBERS];
+            let after = &self.cursors[session / self.devices / MEMBERS];
             let sends = match tickets {
                 Some(tickets) => {
                     let ticket = &tickets[session];

@@ -30,13 +30,28 @@ pub(super) fn of_generator(load: &str, outcome: &Outcome) -> Option<String> {
 pub(super) fn of_service(load: &str, outcome: &Outcome) -> Option<String> {
     let refused = outcome.refused.iter().map(|(code, count)| format!("{count} refused ({code})"));
     let mut troubles: Vec<_> = refused.collect();
-    for (count, what) in
-        [(outcome.incomplete, "never complete"), (outcome.closed, "sessions closed")]
-    {
+    for (count, what) in [
+        (outcome.incomplete, "never complete"),
+        (outcome.doubles, "arrived twice"),
+        (outcome.closed, "sessions closed"),
+    ] {
         troubles.extend((count > 0).then(|| format!("{count} {what}")));
     }
     let troubles = Some(troubles.join(", ")).filter(|troubles| !troubles.is_empty())?;
     Some(format!("{load}: of {} sends, {troubles}", outcome.sent))
+}
+
+/// Whether it was the mesh's own limit that ended a rise. It may refuse there, and the generator may
+/// be late on a full machine; but the mesh must live, and the delay must be mostly its own.
+pub(super) fn of_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> Option<String> {
+    if outcome.closed > 0
+        || outcome.complete.len() == 0
+        || outcome.refused.contains_key("rate_limited")
+    {
+        return of_service(load, outcome);
+    }
+    let is_busy = outcome.generator_cpu > Some(GENERATOR_CPU_MAX);
+    of_generator(load, outcome).filter(|_| is_busy || outcome.lateness.p99() > Some(bound_ms / 2.0))
 }
 
 /// `fewest`: of the row that has the fewest.
@@ -90,6 +105,18 @@ mod tests {
         let outcome = Outcome { sent: 9, refused, incomplete: 1, ..Outcome::default() };
         let said = "load: of 9 sends, 2 refused (overloaded), 1 never complete";
         assert_eq!(of_service("load", &outcome).unwrap(), said);
+    }
+
+    #[test]
+    fn a_rise_may_end_in_refusals_but_not_in_a_dead_mesh() {
+        let refused = [("overloaded".to_owned(), 2)].into();
+        let mut outcome = Outcome { refused, ..Outcome::default() };
+        outcome.complete.record(Duration::from_millis(200));
+        assert_eq!(of_last_step("load", &outcome, 100.0), None);
+        outcome.lateness.record(Duration::from_millis(60));
+        assert!(of_last_step("load", &outcome, 100.0).unwrap().contains("generator"));
+        outcome.closed = 1;
+        assert!(of_last_step("load", &outcome, 100.0).unwrap().contains("1 sessions closed"));
     }
 
     #[test]

@@ -2,10 +2,10 @@
 //! regions. The control is the same load before the loss.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::{Context as _, ensure};
+use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use wire::{ConversationId, Durability};
 
@@ -17,7 +17,9 @@ use super::samples::{Samples, ratio};
 use super::sessions::{Login, Role, Sessions};
 use super::target::{Group, Target, Tenant};
 use super::{Run, doubts};
+use crate::api::RegionState;
 use crate::api::client::Control;
+use crate::interrupt::Interrupts;
 
 const RATE: f64 = 100.0;
 const SECONDS: f64 = 16.0;
@@ -50,10 +52,38 @@ pub(super) struct Outage {
 }
 
 impl Outage {
-    pub(super) async fn restore(self, run: &Run<'_>) -> anyhow::Result<()> {
-        run.progress.step(&format!("restoring {}", self.region));
-        let restored = Control::open(&self.dir)?.change_region(&self.region, "restore").await;
-        restored.map(drop).with_context(|| format!("{} was not restored", self.region))
+    /// None for a mesh that ends with the run, and for a move: nothing is to be restored then.
+    ///
+    /// # Errors
+    /// When a region is not up: somebody has taken it out, and it is not ours to bring back.
+    async fn plan(
+        target: &Target,
+        dir: &Path,
+        region: &str,
+        how: How,
+    ) -> anyhow::Result<Option<Self>> {
+        let regions = Control::open(dir)?.regions().await?;
+        if let Some(out) = regions.iter().find(|it| it.state != RegionState::Up) {
+            bail!("{} is {}; failover needs all regions up", out.name, out.state);
+        }
+        let outage = || Self { dir: dir.to_owned(), region: region.to_owned() };
+        Ok((how != How::Move && !target.is_own()).then(outage))
+    }
+
+    pub(super) async fn restore(
+        self,
+        run: &Run<'_>,
+        interrupts: &mut Interrupts,
+    ) -> anyhow::Result<()> {
+        let Self { dir, region } = self;
+        run.progress.step(&format!("restoring {region}"));
+        let restoring = async { Control::open(&dir)?.change_region(&region, "restore").await };
+        let restored = tokio::select! {
+            restored = restoring => restored.map(drop),
+            signal = interrupts.next() => Err(signal.into()),
+        };
+        restored
+            .with_context(|| format!("{region} may still be out: `hearth region restore {region}`"))
     }
 }
 
@@ -99,13 +129,15 @@ pub(super) async fn run(
         json!({"how": how, "rate": rate, "seconds": duration.as_secs_f64(), "senders": senders}),
     );
 
+    let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
+    let planned = Outage::plan(target, &local.dir, name, options.how).await?;
+
     run.progress.step("making groups and sessions");
     let region_of = |user: usize| others[user % others.len()];
     let logins: Vec<_> =
         (0..senders + receivers).map(|it| tenant.login(it, region_of(it))).collect();
     let (ids, mut sessions, flows) = stage(tenant, home, &logins, senders).await?;
 
-    let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
     let load = Load {
         name: "failover",
         flows: &flows,
@@ -115,9 +147,7 @@ pub(super) async fn run(
     };
     let losing = async {
         run.stop.run_until_cancelled(tokio::time::sleep(WARM_UP + duration / 4)).await?;
-        if options.how != How::Move && !target.is_own() {
-            *outage = Some(Outage { dir: local.dir.clone(), region: name.clone() });
-        }
+        *outage = planned;
         let at = (Instant::now(), node::clock::unix_ms());
         let next = &tenant.regions[others[0]].name;
         Some(lose(&control, options.how, name, &ids, next).await.map(|()| at))
@@ -226,7 +256,8 @@ fn row(
     let (mut before, mut after) = (Samples::default(), Samples::default());
     theirs().filter(|ack| ack.at_s() < 0.0).for_each(|ack| before.record(ack.took));
     theirs().filter(|ack| ack.due_s > resumed_s).for_each(|ack| after.record(ack.took));
-    report.doubt(doubts::of_samples(before.len().min(after.len())));
+    let few = doubts::of_samples(before.len().min(after.len()));
+    report.doubt(few.map(|few| format!("before or after the pause, {few}")));
     let pause_ms = longest.map(|ack| ack.took.as_secs_f64() * 1e3);
     // The claim is seen up to a look later than it happened, and so perhaps after the ack.
     let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));

@@ -17,7 +17,7 @@ use super::usage::Meter;
 use super::{Run, doubts};
 
 const RECEIVERS: usize = 1_000;
-const SECONDS: f64 = 6.0;
+const SECONDS: f64 = 9.0;
 const ROUNDS: u32 = 3;
 const WARM_UP: Duration = Duration::from_millis(500);
 /// A closed loop sends up to this many a second.
@@ -66,6 +66,7 @@ pub(super) async fn run(
         "rate": rate, "window": rate.is_none().then_some(window),
     }));
 
+    tenant.has_room_for(senders + receivers)?;
     run.progress.step("making the group and its sessions");
     let members = 0..senders + receivers.min(MEMBERS_MAX);
     let group = Group { home: 0, durability: tenant.strongest(), owner: 0, members };
@@ -104,6 +105,9 @@ pub(super) async fn run(
         Some(_) => "Messages were sent by the clock. The ratio is the control's time to its last receiver, over Hearth's.",
         None => "The ratio is deliveries a second, over those of a raw send loop. CPU is for one delivery.",
     });
+    if tenant.regions.len() > 1 {
+        report.note("The control has all its receivers on this machine: distances between regions count against Hearth.");
+    }
     tell(report, rounds, traffic, receivers, tenant.regions.len());
     Ok(())
 }
@@ -132,13 +136,13 @@ fn tell(
     let speed = |(ours, control): &(Round, Round)| {
         ratio(control.outcome.complete.mean(), ours.outcome.complete.mean())
     };
+    rounds.iter().for_each(|(ours, _)| report.doubt(doubts::of_service("hearth", &ours.outcome)));
     rounds.retain(|round| speed(round).is_some());
     let controls: Vec<_> = rounds.iter().filter_map(|(_, it)| it.outcome.complete.p50()).collect();
     report.control_spread(spread(&controls));
-    report.doubt(doubts::of_samples(rounds.iter().map(|(it, _)| it.outcome.complete.len()).sum()));
-    rounds.iter().for_each(|(ours, _)| report.doubt(doubts::of_service("hearth", &ours.outcome)));
     rounds.sort_by(|a, b| speed(a).partial_cmp(&speed(b)).expect("no ratio is NaN"));
     let Some(median @ (ours, control)) = rounds.get(rounds.len() / 2) else { return };
+    report.doubt(doubts::of_samples(ours.outcome.complete.len()));
     report.check("hearth", &ours.outcome);
     report.check("the control", &control.outcome);
     let row = json!({

@@ -85,7 +85,7 @@ pub(super) async fn run(
     report.doubt((open < SESSIONS_MIN).then_some(few));
     let (user_kib, kernel_kib) =
         (slope(&ours, |it| it.process_kib), slope(&ours, |it| it.kernel_kib));
-    let shrank = user_kib.is_none_or(|kib| kib <= 0.0);
+    let shrank = user_kib.is_none();
     report.doubt(shrank.then(|| "the memory of the mesh did not grow with its sessions".into()));
     let control_kib = slope(&control, |it| it.process_kib);
     let row = json!({
@@ -131,10 +131,11 @@ async fn settled(pid: u32) -> Option<f64> {
     usage::resident_kib(pid)
 }
 
-/// KiB a session, from the first reading to the last.
+/// KiB a session, from the first reading to the last; none when noise has hidden the growth.
 fn slope(readings: &[Reading], figure: fn(&Reading) -> f64) -> Option<f64> {
     let (first, last) = (readings.first()?, readings.last()?);
-    ratio(Some(figure(last) - figure(first)), Some(last.sessions - first.sessions))
+    let grown = Some(figure(last) - figure(first)).filter(|kib| *kib > 0.0);
+    ratio(grown, Some(last.sessions - first.sessions))
 }
 
 fn growth(readings: &[Reading]) -> Vec<(f64, f64)> {

@@ -9,16 +9,18 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use serde_json::json;
-use wire::Durability;
+use wire::{ConversationId, Durability};
 
 use super::admin::Traffic;
 use super::load::{Flow, Load, Pace, Sends};
+use super::options::Latency;
 use super::path::{Path, Survey};
 use super::report::{Column, Matrix, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target, Tenant};
 use super::{Run, doubts};
+use crate::api::client::Control;
 
 const RATE: f64 = 200.0;
 const SECONDS: f64 = 30.0;
@@ -34,10 +36,10 @@ const COLUMNS: &[Column] = &[
     ("from", "from"),
     ("to", "to"),
     ("ratio_p50", "ratio"),
-    ("control_p50_ms", "control ms"),
-    ("p50_ms", "p50 ms"),
-    ("p99_ms", "p99 ms"),
-    ("p999_ms", "p99.9 ms"),
+    ("control_p50_ms", "control"),
+    ("p50_ms", "p50"),
+    ("p99_ms", "p99"),
+    ("p999_ms", "p99.9"),
     ("n", "n"),
     ("ack_ratio_p50", "ack ratio"),
     ("ack_p50_ms", "ack p50"),
@@ -66,9 +68,16 @@ struct Stage {
     ways: Vec<Way>,
     /// Of each session.
     regions: Vec<usize>,
+    /// Each group, and its home.
+    groups: Vec<(ConversationId, usize)>,
 }
 
-pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> anyhow::Result<()> {
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &Latency,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
     let (first, tenants) = (target.tenant(), target.tenants.len() as f64);
     let regions = first.regions.len();
     let needed = first.senders_for(run.common.rate.unwrap_or(RATE) / tenants);
@@ -82,6 +91,11 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let (mut sessions, mut stage) = (Sessions::new(), Stage::default());
     for (at, tenant) in target.tenants.iter().enumerate() {
         stage.add(at, tenant, &mut sessions, senders, receivers).await?;
+    }
+    if options.reloaded {
+        stage.reload(run, target, &mut sessions).await?;
+    } else {
+        report.note("The groups are new. One that its owner has loaded from the store pays another quorum read for each send: see --reloaded.");
     }
     stage.shuffle();
     let survey = Survey::new(target, 0..regions).await?;
@@ -106,7 +120,12 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     report.check("latency", &outcome);
     report.doubt(times.values().map(|times| times.ack.len()).min().and_then(doubts::of_samples));
     report.note(survey.note());
-    report.note("A ratio is p50 over the control: the way, and one commit. In a row of fewer than 1,000 samples, p99.9 is the maximum.");
+    if first.strongest() == Durability::Region {
+        report.note(
+            "There are no multi-region rows: they need the edges of three regions of one zone.",
+        );
+    }
+    report.note("Times are milliseconds. A ratio is p50 over the control: the way, and one commit. In a row of fewer than 1,000 samples, p99.9 is the maximum.");
     if let Some(Traffic { crossings, .. }) = traffic {
         let least = regions - 1;
         report.note(format!(
@@ -140,6 +159,7 @@ impl Stage {
         sessions.open(&tenant.trust, &tenant.logins(senders..members.end), Role::Receiver).await?;
         self.regions.extend(members.map(|user| tenant.region_of(user)));
         for (&Group { home, durability, .. }, id) in groups.iter().zip(ids) {
+            self.groups.push((id, home));
             for session in sending.clone() {
                 self.flows.push(Flow {
                     session,
@@ -150,6 +170,28 @@ impl Stage {
             }
         }
         Ok(())
+    }
+
+    /// Gives each group a past, and moves it away and back.
+    async fn reload(
+        &self,
+        run: &Run<'_>,
+        target: &Target,
+        sessions: &mut Sessions,
+    ) -> anyhow::Result<()> {
+        let regions = &target.tenant().regions;
+        let local = target.local.as_ref().filter(|_| regions.len() > 1);
+        let control = Control::open(&local.context("--reloaded needs a second region")?.dir)?;
+        let (name, none) = ("writing into each group", Duration::ZERO);
+        let load =
+            Load { name, flows: &self.flows, pace: Pace::Once, warm_up: none, duration: none };
+        load.run(run, sessions, drop).await;
+        run.progress.step("moving each group away and back");
+        let moves = self.groups.iter().map(async |(id, home)| {
+            control.move_conversation(id, &regions[(home + 1) % regions.len()].name).await?;
+            control.move_conversation(id, &regions[*home].name).await
+        });
+        futures_util::future::try_join_all(moves).await.map(drop)
     }
 
     /// Repeats the flows, each round in another order. In a fixed order some ways would always reach

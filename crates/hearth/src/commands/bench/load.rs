@@ -3,7 +3,8 @@
 //! Every time is counted from the moment at which the send was due. So a stall of the mesh or of the
 //! generator shows in every send that it held up (no coordinated omission).
 
-use std::collections::{BTreeMap, HashMap, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
+use std::ops::Range;
 use std::time::{Duration, Instant};
 
 use super::Run;
@@ -85,8 +86,12 @@ pub(super) struct Outcome {
     pub(super) refused: BTreeMap<String, u64>,
     /// Sends of which an answer or a delivery never came.
     pub(super) incomplete: usize,
+    /// Arrivals at a session that had them already, while others still waited.
+    pub(super) doubles: usize,
     pub(super) closed: usize,
-    /// From the end of the warm-up to the last arrival.
+    /// Sends that became complete between the warm-up and the end, whenever they were due.
+    pub(super) in_time: u64,
+    /// That time; shorter than planned when the run was stopped.
     pub(super) elapsed: Duration,
     /// The generator's share of one core.
     pub(super) generator_cpu: Option<f64>,
@@ -95,21 +100,23 @@ pub(super) struct Outcome {
 impl Outcome {
     /// Complete sends a second.
     pub(super) fn rate(&self) -> f64 {
-        self.complete.len() as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
+        self.in_time as f64 / self.elapsed.as_secs_f64().max(f64::EPSILON)
     }
 }
 
 struct Outstanding {
     flow: usize,
     due: Instant,
-    missing: usize,
+    expected: usize,
+    /// By [`Sample::receiver`].
+    arrived: HashSet<Option<usize>>,
     first_delivery: Option<Instant>,
 }
 
 struct Running<'a> {
     flows: &'a [Flow],
     sessions: &'a mut Sessions,
-    counted_from: Instant,
+    counted: Range<Instant>,
     outstanding: HashMap<u64, Outstanding>,
     /// The last change of presence of each user: such events carry no id.
     flips: HashMap<&'a str, (u64, bool)>,
@@ -129,7 +136,7 @@ impl Load<'_> {
         run.progress.timed(self.name, self.warm_up + self.duration);
         let (start, cpu_before) = (Instant::now(), usage::own_cpu());
         let (counted_from, end) = (start + self.warm_up, start + self.warm_up + self.duration);
-        let mut running = Running::new(self.flows, sessions, counted_from);
+        let mut running = Running::new(self.flows, sessions, counted_from..end);
         let mut pacer = None;
         match self.pace {
             Pace::Open { rate } => pacer = Some(Pacer::start(start, rate)),
@@ -169,7 +176,7 @@ impl Load<'_> {
         let cpu = usage::own_cpu().zip(cpu_before).map(|(now, before)| now - before);
         Outcome {
             incomplete: if run.stop.is_cancelled() { 0 } else { running.outstanding.len() },
-            elapsed: heard.saturating_duration_since(counted_from),
+            elapsed: Instant::now().min(end).saturating_duration_since(counted_from),
             generator_cpu: cpu.map(|cpu| cpu.div_duration_f64(start.elapsed())),
             ..running.outcome
         }
@@ -177,10 +184,10 @@ impl Load<'_> {
 }
 
 impl<'a> Running<'a> {
-    fn new(flows: &'a [Flow], sessions: &'a mut Sessions, counted_from: Instant) -> Self {
+    fn new(flows: &'a [Flow], sessions: &'a mut Sessions, counted: Range<Instant>) -> Self {
         let (outstanding, flips, outcome) = Default::default();
         let turns = (0..flows.len()).collect();
-        Self { flows, sessions, counted_from, outstanding, flips, turns, outcome }
+        Self { flows, sessions, counted, outstanding, flips, turns, outcome }
     }
 
     fn fill(&mut self, window: usize, now: Instant) {
@@ -209,13 +216,14 @@ impl<'a> Running<'a> {
             }
         };
         self.outcome.sent += 1;
-        if due >= self.counted_from {
+        if due >= self.counted.start {
             self.outcome.lateness.record(due.elapsed());
         }
         if self.sessions.send(*session, frame) {
-            let missing = receivers + usize::from(!matches!(sends, Sends::Presence(_)));
+            let expected = receivers + usize::from(!matches!(sends, Sends::Presence(_)));
+            let (arrived, first_delivery) = (HashSet::with_capacity(expected), None);
             self.outstanding
-                .insert(number, Outstanding { flow, due, missing, first_delivery: None });
+                .insert(number, Outstanding { flow, due, expected, arrived, first_delivery });
         } else {
             *self.outcome.refused.entry("not_read".into()).or_default() += 1;
         }
@@ -242,13 +250,17 @@ impl<'a> Running<'a> {
         };
         let Some(sent) = self.outstanding.get_mut(&number) else { return false };
         let (took, counts) =
-            (at.saturating_duration_since(sent.due), sent.due >= self.counted_from);
-        sent.missing -= 1;
+            (at.saturating_duration_since(sent.due), sent.due >= self.counted.start);
+        if !sent.arrived.insert(receiver) {
+            self.outcome.doubles += 1;
+            return false;
+        }
         sent.first_delivery = sent.first_delivery.or(receiver.map(|_| at));
         if counts {
             observe(Sample { flow: sent.flow, receiver, due: sent.due, took });
         }
-        if sent.missing == 0 {
+        if sent.arrived.len() == sent.expected {
+            self.outcome.in_time += u64::from(self.counted.contains(&at));
             if counts {
                 self.outcome.complete.record(took);
                 self.outcome.spread.record(at - sent.first_delivery.unwrap_or(at));

@@ -34,14 +34,14 @@ pub(super) enum Bench {
     /// Send to ack and send to deliver, for every sender's region, home and receiver's region
     #[command(after_help = "Example:\n  hearth bench latency --report r.html\n\n\
         Defaults: 30 seconds, 200 messages a second, one receiver in each region.")]
-    Latency(Common),
+    Latency(Latency),
     /// Raise the rate until p99 passes a bound; CPU and bytes of a message
     #[command(after_help = "Example:\n  hearth bench throughput --world one-region\n\n\
         Defaults: 3 seconds a step, from 200 messages a second, 64 senders.")]
     Throughput(Throughput),
     /// One sender and many receivers in all regions, against a raw send loop
     #[command(after_help = "Example:\n  hearth bench fanout --receivers 5000 --window 8\n\n\
-        Defaults: 6 seconds, 1,000 receivers, the next message when all have the last.")]
+        Defaults: 9 seconds, 1,000 receivers, the next message when all have the last.")]
     Fanout(Fanout),
     /// Memory of an idle session, in the process and in the kernel, plain and over TLS
     #[command(
@@ -101,13 +101,13 @@ pub(super) struct Common {
 #[derive(clap::Args, Debug)]
 pub(super) struct Deployment {
     /// One edge of each region
-    #[arg(long, value_name = "URL", num_args = 1.., requires = "token_file", conflicts_with = "Own")]
+    #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "token_file", conflicts_with = "Own")]
     pub(super) edge: Vec<String>,
     /// Identity tokens of one tenant, one a line. More users may send more
     #[arg(long, value_name = "FILE", requires = "edge")]
     pub(super) token_file: Option<PathBuf>,
     /// Admin listeners, at least one a region: they know round trips and bytes
-    #[arg(long, value_name = "URL", num_args = 1.., requires = "edge")]
+    #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "edge")]
     pub(super) admin: Vec<String>,
     /// The authority that vouches for the edges [default: those of this machine]
     #[arg(long, value_name = "FILE", requires = "edge")]
@@ -131,6 +131,15 @@ pub(super) struct Own {
     /// Keep the mesh and the control on these CPUs, as taskset names them
     #[arg(long, value_name = "LIST")]
     pub(super) server_cpus: Option<String>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Latency {
+    /// Measure groups that their owner has loaded from the store, as after a takeover, not new ones
+    #[arg(long, conflicts_with = "edge")]
+    pub(super) reloaded: bool,
+    #[command(flatten)]
+    common: Common,
 }
 
 #[derive(clap::Args, Debug)]
@@ -213,7 +222,7 @@ impl Bench {
 
     pub(super) fn common(&self) -> &Common {
         match self {
-            Self::Latency(common)
+            Self::Latency(Latency { common, .. })
             | Self::Presence(common)
             | Self::Throughput(Throughput { common, .. })
             | Self::Fanout(Fanout { common, .. })
@@ -248,5 +257,14 @@ impl Common {
 
     pub(super) fn receivers_or(&self, usual: usize) -> usize {
         self.receivers.map_or(usual, |given| given as usize)
+    }
+}
+
+/// Without a user or a password: nothing would send them, and the report shows the command.
+fn base_url(text: &str) -> Result<String, &'static str> {
+    let host = text.strip_prefix("http://").or(text.strip_prefix("https://"));
+    match host.is_some_and(|host| !host.is_empty() && !host.contains('@')) {
+        true => Ok(text.trim_end_matches('/').to_owned()),
+        false => Err("http://HOST:PORT or https://HOST:PORT is wanted"),
     }
 }

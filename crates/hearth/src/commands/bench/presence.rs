@@ -45,10 +45,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let duration = run.common.duration_or(SECONDS);
     report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "users": users, "watchers": receivers}));
     let watchers = users.next_multiple_of(regions);
-    anyhow::ensure!(
-        tenant.distinct(watchers + receivers) == watchers + receivers,
-        "presence needs a token for each sender and each watcher: give more, or lower --senders"
-    );
+    tenant.has_users(watchers + receivers)?;
 
     run.progress.step("opening sessions and watches");
     let mut sessions = Sessions::new();

@@ -19,6 +19,7 @@ use tokio_tungstenite::{WebSocketStream, client_async_with_config};
 const DIALS_AT_ONCE: usize = 512;
 /// For one session, with all its attempts.
 const DIAL_TIMEOUT: Duration = Duration::from_secs(60);
+const REDIAL_MIN: Duration = Duration::from_millis(100);
 /// Frames that wait for one socket. When full, [`Sessions::send`] fails.
 const FRAMES_MAX: usize = 1_024;
 /// Arrivals that wait to be counted. When full, sockets are not read.
@@ -153,7 +154,7 @@ pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Dialled
         let mut socket = loop {
             match Box::pin(upgrade(trust, login)).await? {
                 Ok(socket) => break socket,
-                Err(wait) => tokio::time::sleep(wait).await,
+                Err(wait) => tokio::time::sleep(wait.max(REDIAL_MIN)).await,
             }
             put_off += 1;
         };

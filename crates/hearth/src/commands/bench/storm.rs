@@ -8,7 +8,7 @@ use serde_json::json;
 use super::control::BareServer;
 use super::crowd::{self, Crowd};
 use super::report::{Column, Report};
-use super::samples::{median, ratio, spread};
+use super::samples::spread;
 use super::sessions::{Role, Sessions};
 use super::target::Target;
 use super::usage::Meter;
@@ -69,14 +69,15 @@ pub(super) async fn run(
         rounds.push(Round { back_ms, resumed_ms, cpu_us, put_off, control_ms, control_cpu_us });
         theirs.cut().await;
     }
-    let typical = |figure: fn(&Round) -> Option<f64>| median(rounds.iter().filter_map(figure));
+    let refusals = rounds.iter().map(|it| it.put_off).max();
+    let slowness = |round: &Round| round.back_ms / round.control_ms;
+    rounds.sort_by(|a, b| slowness(a).total_cmp(&slowness(b)));
+    let Some(median) = rounds.get(rounds.len() / 2) else { return Ok(()) };
     let row = json!({
         "transport": crowd::transport(target), "sessions": count, "users": crowd.users,
-        "ratio": typical(|it| ratio(Some(it.back_ms), Some(it.control_ms))),
-        "back_ms": typical(|it| Some(it.back_ms)), "resumed_ms": typical(|it| Some(it.resumed_ms)),
-        "control_back_ms": typical(|it| Some(it.control_ms)),
-        "refusals": rounds.iter().map(|it| it.put_off).max(),
-        "cpu_us": typical(|it| it.cpu_us), "control_cpu_us": typical(|it| it.control_cpu_us),
+        "ratio": slowness(median), "back_ms": median.back_ms, "resumed_ms": median.resumed_ms,
+        "control_back_ms": median.control_ms, "refusals": refusals,
+        "cpu_us": median.cpu_us, "control_cpu_us": median.control_cpu_us,
     });
     report.row(COLUMNS, row);
     report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));

@@ -105,7 +105,14 @@ impl<'a> Source<'a> {
         match &self.kind {
             Kind::Local(dir) => {
                 let tenant = LocalMesh::find(dir)?.tenant(self.common.tenant.as_deref())?.clone();
-                local(dir, &[tenant.name]).await
+                let target = local(dir, &[tenant.name]).await?;
+                let fence = target.tenant().fence();
+                let fits = self.common.fence.as_deref().is_none_or(|asked| asked == fence);
+                ensure!(
+                    fits,
+                    "the tenant's zone has fence {fence}; --world starts a mesh with another"
+                );
+                Ok(target)
             }
             Kind::Deployment => deployment(self.common).await,
             Kind::Own(needs) => {
@@ -160,7 +167,7 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
         world: world.name,
         about: "the local mesh, on the embedded store".into(),
         tenants,
-        admins: Admins::of_one_process(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
+        admins: Admins::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
         local: Some(Local { dir: dir.to_owned(), pid: mesh.pid }),
         own: None,
     })
@@ -181,10 +188,14 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     let tokens: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
     let Some(token) = tokens.first() else { bail!("the file of tokens is empty") };
     let mut regions: Vec<Region> = Vec::new();
-    for url in &given.edge {
-        let url = url.trim_end_matches('/').to_owned();
+    for url in given.edge.iter().cloned() {
         let login = Login { url: url.clone(), token: token.clone() };
-        let name = sessions::dial(&trust, &login).await?.hello.region;
+        let name = match sessions::dial(&trust, &login).await {
+            Err(error) if format!("{error:#}").contains("UnknownIssuer") => {
+                return Err(error.context("name the authority of the edges with --ca"));
+            }
+            dialled => dialled?.hello.region,
+        };
         match regions.iter_mut().find(|region| region.name == name) {
             Some(region) => region.edges.push(url),
             None => regions.push(Region { name, edges: vec![url] }),
@@ -192,11 +203,11 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     }
     let users = Users::given(tokens, &regions[0].edges[0], &trust).await?;
     let is_leased = common.fence.as_deref() == Some("lease");
-    let admins = Admins::of_nodes(given.admin.clone());
+    let admins = Admins::new(given.admin.clone());
     ensure!(given.admin.is_empty() || !admins.round_trips().await.is_empty(), "no --admin answers");
     Ok(Target {
         world: "deployment".into(),
-        about: format!("a deployment, at {} edges", given.edge.len()),
+        about: format!("a deployment, of which {} regions are named", regions.len()),
         tenants: vec![Tenant::new(regions, is_leased, trust, users).await?],
         admins,
         local: None,

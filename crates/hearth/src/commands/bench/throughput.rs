@@ -95,6 +95,8 @@ pub(super) async fn run(
         let holds = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
         if holds {
             report.check(&name, outcome);
+        } else {
+            report.doubt(doubts::of_last_step(&name, outcome, bound));
         }
         step.row(report);
         steps.push(step);
@@ -159,6 +161,7 @@ async fn closed_loop(
     while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
         rounds.push(Step::take(run, target, sides, pace, duration).await);
     }
+    rounds.iter().for_each(|it| report.doubt(doubts::of_service("closed loop", &it.ours.outcome)));
     rounds.retain(|round| round.ratio().is_some());
     let controls: Vec<_> = rounds.iter().map(|round| round.control.outcome.rate()).collect();
     report.control_spread(spread(&controls));

@@ -100,7 +100,10 @@ impl Ticks {
         let (all, idle) = (machine.get(..8)?.iter().sum(), machine[3] + machine[4]);
         Some(Self {
             all,
-            foreign: all - idle - of_process(std::process::id())? - of_process(mesh?)?,
+            foreign: all
+                - idle
+                - of_process(std::process::id())?
+                - mesh.and_then(of_process).unwrap_or(0.0),
         })
     }
 

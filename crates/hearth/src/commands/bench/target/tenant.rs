@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use client::{Http, Trust};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use node::clock::unix_ms;
@@ -34,6 +34,8 @@ pub(crate) struct Tenant {
     users: Users,
     /// Of one user.
     sends_per_second: f64,
+    /// Of one user at one edge.
+    sessions_max: usize,
 }
 
 pub(super) enum Users {
@@ -79,9 +81,15 @@ impl Tenant {
         trust: Trust,
         users: Users,
     ) -> anyhow::Result<Self> {
-        let tenant = Self { regions, is_leased, trust, users, sends_per_second: 0.0 };
+        let tenant =
+            Self { regions, is_leased, trust, users, sends_per_second: 0.0, sessions_max: 0 };
         let limits = tenant.http(0, 0).limits().await.context("the tenant's limits")?;
-        Ok(Self { sends_per_second: f64::from(limits.sends_per_second) * HEADROOM, ..tenant })
+        let sends_per_second = f64::from(limits.sends_per_second) * HEADROOM;
+        Ok(Self {
+            sends_per_second,
+            sessions_max: limits.sessions_per_device_type as usize,
+            ..tenant
+        })
     }
 
     pub(crate) fn fence(&self) -> &'static str {
@@ -110,6 +118,23 @@ impl Tenant {
             Users::Signed { .. } => users,
             Users::Given(given) => users.min(given.len()),
         }
+    }
+
+    /// # Errors
+    /// When the given tokens are too few for so many sessions.
+    pub(crate) fn has_room_for(&self, sessions: usize) -> anyhow::Result<()> {
+        self.has_users(sessions.div_ceil(self.sessions_max.max(1)))
+    }
+
+    /// # Errors
+    /// When the given tokens are fewer.
+    pub(crate) fn has_users(&self, users: usize) -> anyhow::Result<()> {
+        let given = self.distinct(users);
+        ensure!(
+            given == users,
+            "this load needs {users} tokens, not {given}: give more, or lower --senders and --receivers"
+        );
+        Ok(())
     }
 
     /// Messages a second that so many senders may send.
