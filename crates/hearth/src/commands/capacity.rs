@@ -79,7 +79,7 @@ const MEASURED: Costs = Costs {
     edge_cpu_us: 36.0,
     core_cpu_us: 35.0,
     delivery_cpu_us: 9.0,
-    session_kib: 20.6,
+    session_kib: 22.7,
     delivery_bytes: 650.0,
     crossing_bytes: 550.0,
     history_bytes: 369.0,
