@@ -51,7 +51,7 @@ pub(crate) struct Options {
     #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = within(0.01, 1.0))]
     utilisation: f64,
     /// Results of `hearth bench throughput`, `fanout` or `idle` with --json, in place of the costs
-    /// in docs/performance.md
+    /// in docs/growth.md
     #[arg(long, value_name = "FILE", num_args = 1..)]
     #[serde(skip)]
     costs: Vec<PathBuf>,
@@ -74,14 +74,14 @@ struct Costs {
     log_bytes: f64,
 }
 
-/// As docs/performance.md has them.
+/// As docs/growth.md has them.
 const MEASURED: Costs = Costs {
     edge_cpu_us: 36.0,
     core_cpu_us: 35.0,
     delivery_cpu_us: 9.0,
     session_kib: 22.7,
-    delivery_bytes: 650.0,
-    crossing_bytes: 550.0,
+    delivery_bytes: 580.0,
+    crossing_bytes: 630.0,
     history_bytes: 369.0,
     log_bytes: 185.0,
 };

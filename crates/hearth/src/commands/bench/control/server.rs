@@ -30,8 +30,8 @@ use crate::out;
 
 /// The conversation in which every session is.
 pub(crate) const EVERYBODY: &str = "everybody";
-/// As many bytes as the fields beside the body take in a `message.new` of Hearth.
-const ENVELOPE_BYTES: usize = 300;
+/// Pads an event to the length of a `message.new` of Hearth.
+const ENVELOPE_BYTES: usize = 250;
 /// As an edge's.
 const BACKLOG: i32 = 4_096;
 const LISTENER: Token = Token(usize::MAX - 1);
