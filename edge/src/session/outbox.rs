@@ -39,6 +39,8 @@ struct State {
     events: Lanes,
     /// While it holds, events stay queued.
     settling: Settling,
+    /// An event has left for the client.
+    has_begun: bool,
     closed: bool,
     close: Option<Close>,
     /// Who waits for room, or for the end of settling.
@@ -171,9 +173,15 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// Takes back what a `sync` after this place brings again.
+    /// Takes back what a `sync` after this place brings again, and before the first event has left
+    /// also the messages that the client has: its last session may have been ahead of this edge.
+    /// Later such a message stays, because it replaces one that was lost with a region.
     pub(crate) fn take_back(&self, conversation: &ConversationId, after: SyncAfter) {
         let mut state = self.lock();
+        let after = match after {
+            SyncAfter::Seq(_) if !state.has_begun => SyncAfter::Seq(0),
+            SyncAfter::Seq(_) | SyncAfter::Ver(_) => after,
+        };
         self.change(&mut state, |state| state.events.take_back(conversation, after));
     }
 
@@ -285,6 +293,7 @@ impl State {
             return Some(Outgoing::Frame(answer));
         }
         let event = if self.settling.holds() { None } else { self.events.pop() };
+        self.has_begun |= event.is_some();
         event.map(|event| Outgoing::Frame(event.frame))
     }
 
@@ -377,8 +386,20 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_takes_back_only_the_later_messages_of_its_conversation() {
+    fn a_sync_before_the_first_event_also_takes_back_what_its_client_has() {
         let outbox = Outbox::new(Account::alone(usize::MAX));
+        for queued in [event(1, 270, 1), event(1, 272, 1), event(1, 0, 1), event(2, 9, 1)] {
+            outbox.push(queued, BOUND);
+        }
+        outbox.take_back(&conversation(1), SyncAfter::Seq(271));
+        assert_eq!(take(&outbox, 100), [1, 2]);
+    }
+
+    #[test]
+    fn a_later_sync_takes_back_only_the_later_messages_of_its_conversation() {
+        let outbox = Outbox::new(Account::alone(usize::MAX));
+        outbox.push(event(2, 8, 1), BOUND);
+        assert_eq!(take(&outbox, 100), [2]);
         for queued in [event(1, 1, 1), event(1, 2, 1), event(1, 0, 1), event(2, 9, 1)] {
             outbox.push(queued, BOUND);
         }
