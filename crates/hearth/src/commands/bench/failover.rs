@@ -9,7 +9,7 @@ use anyhow::{Context as _, bail, ensure};
 use serde_json::json;
 use wire::{ConversationId, Durability};
 
-use super::admin::Event;
+use super::admin::{Admins, Event};
 use super::load::{Flow, Load, Pace, Sample, Sends};
 use super::options::{Failover, How};
 use super::report::{Column, Plot, Report};
@@ -28,7 +28,10 @@ const RATE_PER_SENDER: f64 = 5.0;
 const WARM_UP: Duration = Duration::from_secs(2);
 /// Enough to meet most shards of the home.
 const GROUPS: usize = 8;
-/// Of the timeline.
+/// Nodes record their events once a second at most, and a console asks for them as often.
+const TIMELINE_LAG: Duration = Duration::from_millis(1_200);
+const TIMELINE_LOOKS: usize = 8;
+/// Of the plots.
 const BUCKET_S: f64 = 0.25;
 
 const COLUMNS: &[Column] = &[
@@ -163,10 +166,11 @@ pub(super) async fn run(
         Acked { from: region_of(flows[flow].session), due_s, took }
     });
     let acked: Vec<_> = acked.collect();
-    let events = target.admins.events_since(lost_ms).await;
-    // A planned change goes shard by shard: it has no moments that all of them share.
-    let events = events.filter(|_| options.how == How::Kill).unwrap_or_default();
-    let parts = Parts::of(&events, name, &ids, lost_ms);
+    let parts = match options.how {
+        How::Kill => Parts::wait_for(&target.admins, name, &ids, lost_ms).await,
+        // A planned change goes shard by shard: it has no moments that all of them share.
+        How::Drain | How::Move => Parts::default(),
+    };
     report.check("failover", &outcome);
     for &from in &others {
         row(report, tenant, (from, home), &acked, parts, outcome.incomplete);
@@ -217,7 +221,7 @@ async fn lose(
 }
 
 /// Milliseconds since the loss.
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Default)]
 struct Parts {
     /// The last claimant had given up the region's cores.
     detected: Option<f64>,
@@ -226,6 +230,24 @@ struct Parts {
 }
 
 impl Parts {
+    /// The timeline lags, and a load may end with the first ack after the pause.
+    async fn wait_for(
+        admins: &Admins,
+        region: &str,
+        conversations: &[ConversationId],
+        lost_ms: u64,
+    ) -> Self {
+        for _ in 0..TIMELINE_LOOKS {
+            tokio::time::sleep(TIMELINE_LAG).await;
+            let events = admins.events_since(lost_ms).await.unwrap_or_default();
+            let parts = Self::of(&events, region, conversations, lost_ms);
+            if parts.claimed.is_some() {
+                return parts;
+            }
+        }
+        Self::default()
+    }
+
     fn of(events: &[Event], region: &str, conversations: &[ConversationId], lost_ms: u64) -> Self {
         let shards: Vec<_> = conversations.iter().map(|id| Some(id.shard.to_string())).collect();
         let mut claims =
