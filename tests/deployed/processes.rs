@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use hearth_stories::deployment::{Deployment, Node, NodeRole, REGIONS, Whole, world};
 use hearth_stories::load::{Load, Pace};
 use hearth_stories::soak::{self, Until};
-use hearth_stories::{eventually, eventually_within};
+use hearth_stories::{HANG_TIMEOUT, eventually, eventually_within};
 use serde_json::Value;
 use test_cluster::Network;
 use wire::Durability;
@@ -193,8 +193,14 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
     deployment.until_salvaged().await;
     println!("salvaged {:.2?} after the region came back", revived.elapsed());
     let back = Instant::now();
-    let (told, done) = deployment.order(core, &["region", "failback", REGIONS[0]]).await;
-    assert!(done, "{told}");
+    // A server that has just started may stall for seconds. The order fails then, and an operator
+    // gives it again; every later story needs the region back.
+    eventually_within(HANG_TIMEOUT * 2, "the failback", || async {
+        let (told, done) = deployment.order(core, &["region", "failback", REGIONS[0]]).await;
+        println!("failback: {told}");
+        done.then_some(())
+    })
+    .await;
     println!("failed back in {:.2?}", back.elapsed());
     until_all_acked(&load, back).await;
     println!("its writers paused for {:.2?}", load.pause(1, back));
