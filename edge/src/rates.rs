@@ -34,6 +34,8 @@ use quotas::{Quotas, as_time, many};
 const RETRY_MIN: Duration = Duration::from_millis(500);
 /// What a request gets of history on average, while a user asks as often as they may.
 const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
+/// A user who sends the largest bodies as fast as they may gets them on a hundred sessions in time.
+const TURN_BYTES_PER_SEND: u64 = 100 * wire::limits::BODY_BYTES as u64;
 
 type Keyed<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
 pub(crate) type Single = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
@@ -181,6 +183,12 @@ impl Rates {
     pub(crate) fn history_bytes_per_second(&self, tenant: &TenantId) -> u32 {
         let requests = u32::from(self.limits(tenant).requests_per_minute);
         requests.saturating_mul(HISTORY_BYTES_PER_REQUEST) / 60
+    }
+
+    /// The pace of a user's [turns](crate::transport::turns). It grows with what they may send.
+    pub(crate) fn turn_bytes_per_second(&self, tenant: &TenantId) -> u64 {
+        let sends = self.of(tenant).map_or(0, |found| found.people.limits.sends_per_second);
+        u64::from(sends.max(TenantLimits::default().sends_per_second)) * TURN_BYTES_PER_SEND
     }
 
     /// Counts what a user asks.

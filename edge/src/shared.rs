@@ -32,6 +32,7 @@ use crate::session::registry::Registry;
 use crate::session::state::TOKEN_WITHDRAWN;
 use crate::session::tickets::UsedTickets;
 use crate::shedding::Shedding;
+use crate::transport::turns::Turns;
 
 /// See the module.
 pub(crate) struct Shared {
@@ -68,6 +69,8 @@ pub(crate) struct Shared {
     pub(crate) pages: Flights,
     /// The memory for pages of history.
     pub(crate) memory: Budget,
+    /// When the sessions of a user may handle their next large frame.
+    pub(crate) turns: Turns,
     /// How many sessions each user has.
     pub(crate) places: Arc<Places<Devices>>,
     /// One permit a session over plain HTTP: it keeps the place of its connection.
@@ -122,6 +125,7 @@ impl Shared {
             region: Arc::new(Region::new(&node, &world, &regional)),
             bots: Arc::new(Bots::new(world.clone(), route.mesh.clone())),
             rates: Rates::new(&world),
+            turns: Turns::default(),
             places: Arc::default(),
             suspensions: Suspensions::default(),
             spent: SpentTokens::default(),

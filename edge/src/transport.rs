@@ -3,4 +3,5 @@
 //! [outbox](crate::session::outbox) holds. It decides nothing.
 
 pub(crate) mod plain;
+pub(crate) mod turns;
 pub(crate) mod websocket;

@@ -99,6 +99,7 @@ pub(crate) async fn watch_clocks(shared: Arc<Shared>) {
         shared.route.tick(shared.limits.linger);
         shared.presences.tick();
         shared.addresses.tidy();
+        shared.turns.tidy();
         if tidied.elapsed() >= TIDY_INTERVAL {
             tidied = Instant::now();
             shared.rates.tidy();

@@ -3,12 +3,14 @@
 
 use std::pin::Pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
+use bytes::Bytes;
 use conversation::delivery::Settling;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::time::Sleep;
+use tokio_tungstenite::tungstenite::Utf8Bytes;
 use wire::client::close;
 
 use super::framing::{self, Batch};
@@ -17,6 +19,7 @@ use crate::session::outbox::{Close, Outgoing};
 use crate::session::requests::{self, Handled};
 use crate::session::state::Session;
 use crate::shared::Shared;
+use crate::transport::turns::LARGE_BYTES;
 
 /// Frames handled before others get their turn.
 const FRAMES_PER_TURN: usize = 64;
@@ -54,6 +57,27 @@ impl Abuse {
     }
 }
 
+/// A large frame that waits for its user's [turn](crate::transport::turns). The session waits too.
+struct Waiting {
+    turn: Pin<Box<Sleep>>,
+    frame: Large,
+}
+
+enum Large {
+    Read(Utf8Bytes),
+    ToWrite(Bytes),
+}
+
+/// The turn that a frame of so many bytes has to wait for, if any.
+fn turn(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
+    if bytes < LARGE_BYTES {
+        return None;
+    }
+    let pace = shared.rates.turn_bytes_per_second(&session.actor.tenant);
+    let begins = shared.turns.reserve(&session.actor, bytes, pace)?;
+    Some(Box::pin(tokio::time::sleep_until(begins)))
+}
+
 struct Pump<'a, S> {
     shared: &'a Arc<Shared>,
     session: &'a Arc<Session>,
@@ -63,6 +87,7 @@ struct Pump<'a, S> {
     settle: Option<Pin<Box<Sleep>>>,
     /// How long the answers that wait hold a close back.
     closing: Option<Pin<Box<Sleep>>>,
+    waiting: Option<Box<Waiting>>,
 }
 
 /// Runs until the session ends. Events are held back for a moment, see [`crate::Limits::settle`].
@@ -72,7 +97,8 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
 ) -> End {
     let settle = Some(Box::pin(tokio::time::sleep(shared.limits.settle)));
-    let mut pump = Pump { shared, session, socket, abuse: Abuse::default(), settle, closing: None };
+    let abuse = Abuse::default();
+    let mut pump = Pump { shared, session, socket, abuse, settle, closing: None, waiting: None };
     std::future::poll_fn(|cx| pump.poll(cx)).await
 }
 
@@ -83,8 +109,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             self.settle();
         }
         for _ in 0..FRAMES_PER_TURN {
+            if let Some(end) = ready!(self.poll_turn(cx)) {
+                return Poll::Ready(end);
+            }
             if let Poll::Ready(gone) = self.write(cx) {
                 return Poll::Ready(gone);
+            }
+            if self.waiting.is_some() {
+                continue;
             }
             if let Some(close) = self.session.outbox.closing() {
                 return self.poll_answered(cx).map(|()| End::Close(close));
@@ -93,7 +125,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 return Poll::Pending;
             }
             match self.socket.poll_read(cx) {
-                Poll::Pending => return self.write(cx),
+                Poll::Pending => {
+                    let written = self.write(cx);
+                    if written.is_ready() || self.waiting.is_none() {
+                        return written;
+                    }
+                }
                 Poll::Ready(incoming) => {
                     if let Some(end) = self.handle(incoming) {
                         return Poll::Ready(end);
@@ -105,19 +142,35 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         Poll::Pending
     }
 
+    /// Ready when no frame waits for its turn any more.
+    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Option<End>> {
+        let Some(waiting) = &mut self.waiting else { return Poll::Ready(None) };
+        ready!(waiting.turn.as_mut().poll(cx));
+        Poll::Ready(self.waiting.take().and_then(|waiting| match waiting.frame {
+            Large::Read(text) => self.handle_text(&text, self.shared.now_ms()),
+            Large::ToWrite(bytes) => {
+                self.socket.write_next(bytes);
+                None
+            }
+        }))
+    }
+
     /// Ready only when the socket is gone.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let bound = self.shared.limits.outbox();
-        let outbox = &self.session.outbox;
+        let (shared, session, waiting) = (self.shared, self.session, &mut self.waiting);
         let next = || {
             let mut batch = Batch::default();
-            outbox.take(bound, COALESCE_BYTES, |next| {
+            session.outbox.take(bound, COALESCE_BYTES, |next| {
                 batch.add(match next {
                     Outgoing::Ping => framing::PING,
                     Outgoing::Frame(frame) => frame.websocket(),
                 });
             });
-            batch.finish()
+            let bytes = batch.finish()?;
+            let Some(turn) = turn(shared, session, bytes.len()) else { return Some(bytes) };
+            *waiting = Some(Box::new(Waiting { turn, frame: Large::ToWrite(bytes) }));
+            None
         };
         match self.socket.poll_write(cx, next) {
             Poll::Ready(Ok(())) => {
@@ -157,23 +210,30 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         self.session.note_alive(now_ms);
         match incoming {
             Incoming::Text(text) => {
-                let handled = requests::handle(self.shared, self.session, &text);
-                if handled == Handled::Sync {
-                    self.settle = None;
-                } else {
-                    self.settle();
-                }
-                let limits = &self.shared.limits;
-                let is_nonsense = handled == Handled::Nonsense;
-                (is_nonsense
-                    && self.abuse.is_too_much(now_ms, limits.abuse_window, limits.bad_frames))
-                .then_some(End::Close(ABUSE))
+                let Some(turn) = turn(self.shared, self.session, text.len()) else {
+                    return self.handle_text(&text, now_ms);
+                };
+                self.waiting = Some(Box::new(Waiting { turn, frame: Large::Read(text) }));
+                None
             }
             Incoming::Alive => None,
             Incoming::Closed => Some(End::Left),
             Incoming::Gone => Some(End::Gone),
             Incoming::Fault(close) => Some(End::Close(close)),
         }
+    }
+
+    fn handle_text(&mut self, text: &str, now_ms: u64) -> Option<End> {
+        let handled = requests::handle(self.shared, self.session, text);
+        if handled == Handled::Sync {
+            self.settle = None;
+        } else {
+            self.settle();
+        }
+        let limits = &self.shared.limits;
+        let is_nonsense = handled == Handled::Nonsense;
+        (is_nonsense && self.abuse.is_too_much(now_ms, limits.abuse_window, limits.bad_frames))
+            .then_some(End::Close(ABUSE))
     }
 
     fn settle(&mut self) {

@@ -6,6 +6,7 @@
 //! out between two frames.
 
 use std::io::{self, Read, Write};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::task::{Context, Poll, ready};
 
@@ -21,6 +22,8 @@ use crate::session::outbox::Close;
 
 /// The read buffer is zeroed before every read, and kept while idle: small is fast and cheap here.
 const READ_BUFFER_BYTES: usize = 512;
+/// One system call reads so much, onto the stack.
+const READ_BYTES: usize = 16 * 1024;
 /// Pongs that may wait. Beyond it the socket is not read.
 const CONTROL_BYTES_MAX: usize = 2 * 1024;
 /// Read and thrown away after a close from our side, so that the close is not lost to a reset:
@@ -31,7 +34,7 @@ const LINGER_BYTES: usize = 32 * 1024 * 1024;
 pub(crate) struct Socket<S> {
     io: S,
     parser: WebSocketContext,
-    /// Came with the HTTP request, before the upgrade.
+    /// Read and not parsed yet: it came with the HTTP request, or the read buffer had no room for it.
     early: Bytes,
     /// Pongs and close echoes that tungstenite wants to send.
     controls: Vec<u8>,
@@ -129,6 +132,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         }
     }
 
+    /// Gives it what `next` has held back. Nothing may have been written since.
+    pub(crate) fn write_next(&mut self, bytes: Bytes) {
+        debug_assert!(self.writing.is_empty());
+        self.writing = bytes;
+    }
+
     /// Whether the socket has taken something since this was last asked.
     pub(crate) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.progressed)
@@ -201,11 +210,16 @@ impl<S: AsyncRead + Unpin> Read for Side<'_, '_, S> {
             }
             return Ok(n);
         }
-        let mut buf = ReadBuf::new(buf);
-        match Pin::new(&mut *self.io).poll_read(self.cx, &mut buf) {
-            Poll::Ready(result) => result.map(|()| buf.filled().len()),
-            Poll::Pending => Err(io::ErrorKind::WouldBlock.into()),
+        let mut stack = [MaybeUninit::uninit(); READ_BYTES];
+        let mut read = ReadBuf::uninit(&mut stack);
+        match Pin::new(&mut *self.io).poll_read(self.cx, &mut read) {
+            Poll::Ready(result) => result?,
+            Poll::Pending => return Err(io::ErrorKind::WouldBlock.into()),
         }
+        let (now, later) = read.filled().split_at(read.filled().len().min(buf.len()));
+        buf[..now.len()].copy_from_slice(now);
+        *self.early = Bytes::copy_from_slice(later);
+        Ok(now.len())
     }
 }
 
