@@ -26,12 +26,15 @@ use wire::{Durability, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::policy::Policy;
 use crate::replication::follower::{acknowledged, followed};
+use crate::retry::retry_within;
 
 /// Between two reads of the decisions.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 const SETTLE_POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Covers the detection of a loss, the leases, and the takeovers.
 const SETTLE_TIMEOUT: Duration = Duration::from_secs(60);
+/// A failback retries a read of the store for so long.
+const READ_TIMEOUT: Duration = Duration::from_secs(10);
 /// A region that lacks at most this many frames of a shard serves it soon after a failback.
 const LACKS_MAX: u64 = 256;
 /// Log rows read at once.
@@ -259,7 +262,8 @@ impl Failover {
         loop {
             let mut lacking = Vec::new();
             for shard in shards {
-                let lacks = self.lacks(*shard, region).await?;
+                // A server of the store that has just returned may stall for seconds.
+                let lacks = retry_within(READ_TIMEOUT, || self.lacks(*shard, region)).await?;
                 if lacks > LACKS_MAX {
                     lacking.push((*shard, lacks));
                 }
