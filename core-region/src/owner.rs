@@ -18,6 +18,7 @@
 //! | [`requests`] | the queue of each conversation, in order |
 //! | [`cache`], [`entry`] | the conversations in memory, bounded by count and bytes |
 //! | [`load`], [`dedupe_lookup`], [`message_lookup`] | what requests wait for from the store |
+//! | [`dedupe_preload`] | spares a sender's later sends that wait |
 //! | [`dispatch`] | hands one request to the part that answers it |
 //! | [`decide`], [`query`], [`watch`] | those parts |
 //! | [`receipts`] | when receipts are committed and told |
@@ -33,6 +34,7 @@ mod cache;
 mod commit;
 mod decide;
 mod dedupe_lookup;
+mod dedupe_preload;
 mod dispatch;
 mod entry;
 pub(crate) mod input;

@@ -91,6 +91,7 @@ impl DedupeLookups {
         let (sender, client_msg_id) = (sender.clone(), client_msg_id.clone());
         queued.lookup = Lookup::Asked;
         self.under_way += 1;
+        metrics::counter!("hearth_dedupe_lookups_total").increment(1);
         let store = self.store.clone();
         Some(Box::pin(async move {
             let seen = retry_forever(|| store.dedupe(id, &sender, &client_msg_id)).await;
@@ -143,7 +144,7 @@ pub(super) fn settled(entry: &Entry, ask: &Ask, lookup: Lookup) -> Result<Option
 }
 
 /// The send of which only the store can say what it became, if the request is about one.
-fn in_doubt<'a>(entry: &Entry, ask: &'a Ask) -> Option<(&'a UserId, &'a ClientMsgId)> {
+pub(super) fn in_doubt<'a>(entry: &Entry, ask: &'a Ask) -> Option<(&'a UserId, &'a ClientMsgId)> {
     match ask {
         Ask::Command { actor, command, .. } => {
             let client_msg_id = command.client_msg_id()?;

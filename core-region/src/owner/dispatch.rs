@@ -13,6 +13,7 @@ use super::cache::CacheSlot;
 use super::commit::batch::Pending;
 use super::decide::{Decider, ReplyTo};
 use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, settled};
+use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
 use super::load::Loader;
 use super::message_lookup::{self, MessageLookups};
@@ -32,6 +33,7 @@ pub(super) struct Dispatch {
     pub(super) feed: Feed,
     pub(super) loader: Loader,
     pub(super) lookups: DedupeLookups,
+    pub(super) preloads: DedupePreloads,
     pub(super) messages: MessageLookups,
     pub(super) queries: Queries,
     pub(super) watches: Watches,
@@ -71,6 +73,7 @@ impl Dispatch {
             feed: Feed::new(region, limits.deliveries_behind_replay),
             loader: Loader::new(store.clone(), *shard, term.starts.clone(), limits.loads_at_once),
             lookups: DedupeLookups::new(store.clone()),
+            preloads: DedupePreloads::new(store.clone()),
             messages: MessageLookups::new(store.clone(), projected.clone()),
             watches: Watches {
                 region,
@@ -238,6 +241,7 @@ impl Dispatch {
     /// Asks the store for what the turn of the request with this ticket will need.
     pub(super) fn look_up(&mut self, id: ConversationId, slot: &mut CacheSlot, ticket: u64) {
         self.loader.push(self.lookups.ask(id, slot, ticket));
+        self.loader.push(self.preloads.ask(id, slot, ticket));
         self.loader.push(self.messages.ask(id, slot, ticket));
     }
 }

@@ -14,6 +14,7 @@ use wire::limits::CHANNEL_SEGMENTS;
 use wire::{ConversationId, ConversationKind, Durability, ShardId};
 
 use super::dedupe_lookup::LookedUp;
+use super::dedupe_preload::Preloaded;
 use super::relocation::PendingOffer;
 use crate::retry::retry_forever;
 
@@ -46,6 +47,7 @@ pub(super) enum Fetched {
         loaded: Loaded,
     },
     LookedUp(LookedUp),
+    Preloaded(Preloaded),
     Message(Box<FoundMessage>),
 }
 

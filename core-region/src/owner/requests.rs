@@ -145,6 +145,11 @@ impl Requests {
                 dispatch.lookups.on_answer(slot, found, &dispatch.decider.starts);
                 id
             }
+            Fetched::Preloaded(found) => {
+                let id = found.id;
+                dispatch.preloads.on_answer(self.cache.peek(&id), found);
+                id
+            }
             Fetched::Message(found) => {
                 let id = found.id;
                 dispatch.messages.on_answer(self.cache.peek(&id), *found);

@@ -4,9 +4,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use async_trait::async_trait;
+use conversation::dedupe::Seen;
 use store::{Heads, Layer, Layered, Mark, Store, StoreError};
 use tokio::sync::watch;
-use wire::{ConversationId, Epoch, Position, ShardId};
+use wire::{ClientMsgId, ConversationId, Epoch, Position, ShardId, UserId};
 
 /// A store with a test between it and its core.
 #[derive(Clone)]
@@ -16,6 +17,8 @@ pub(crate) struct StoreShim {
     forgets_cursors: bool,
     /// Heads that were read.
     heads: Arc<AtomicUsize>,
+    /// Dedupe rows that were asked for one by one.
+    lookups: Arc<AtomicUsize>,
 }
 
 #[derive(Clone)]
@@ -46,8 +49,17 @@ impl StoreShim {
         Arc::new(Layered(Self { heads, ..Self::new(store) }))
     }
 
+    /// Counts the dedupe lookups.
+    pub(crate) fn counting_lookups(
+        store: Arc<dyn Store>,
+        lookups: Arc<AtomicUsize>,
+    ) -> Arc<dyn Store> {
+        Arc::new(Layered(Self { lookups, ..Self::new(store) }))
+    }
+
     fn new(store: Arc<dyn Store>) -> Self {
-        Self { store, gate: None, forgets_cursors: false, heads: Arc::default() }
+        let (heads, lookups) = (Arc::default(), Arc::default());
+        Self { store, gate: None, forgets_cursors: false, heads, lookups }
     }
 }
 
@@ -72,6 +84,16 @@ impl Layer for StoreShim {
     async fn heads(&self, ids: &[ConversationId]) -> Result<Vec<Option<Heads>>, StoreError> {
         self.heads.fetch_add(ids.len(), Ordering::SeqCst);
         self.store.heads(ids).await
+    }
+
+    async fn dedupe(
+        &self,
+        id: ConversationId,
+        sender: &UserId,
+        client_msg_id: &ClientMsgId,
+    ) -> Result<Option<Seen>, StoreError> {
+        self.lookups.fetch_add(1, Ordering::SeqCst);
+        self.store.dedupe(id, sender, client_msg_id).await
     }
 
     async fn mark(&self, shard: ShardId, mark: &Mark) -> Result<Option<Position>, StoreError> {

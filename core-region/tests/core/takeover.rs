@@ -67,6 +67,30 @@ async fn when_the_owner_dies_another_core_goes_on_and_a_retry_keeps_its_seq() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_new_owner_stops_asking_the_store_about_new_sends_and_still_knows_every_retry() {
+    let mut site = Harness::empty(ONE);
+    let (first, second) = (node("r1/core/1"), node("r1/core/2"));
+    site.add(&first);
+    let edge = site.edge(&node("r1/edge/1"));
+    let (ann, id) = (actor("demo", "ann"), edge.group_in(site.shard(1, 0)));
+    edge.create(&ann, id, &[]).await;
+    send_all(&edge, id, 0, 20).await;
+    let lookups = Arc::new(AtomicUsize::new(0));
+    let store = StoreShim::counting_lookups(site.store(second.region), lookups.clone());
+    site.add_with(&second, store, Limits::default());
+    site.kill(&first);
+    send_all(&edge, id, 20, 200).await;
+    let before = lookups.load(Ordering::SeqCst);
+    assert!(before > 0, "the conversation was loaded");
+    send_all(&edge, id, 220, 100).await;
+    assert_eq!(lookups.load(Ordering::SeqCst), before);
+    for n in (0..20).chain([20, 319]) {
+        let again = edge.send(&ann, id, &format!("m-{n}"), "x").await;
+        assert_eq!((again.seq, again.duplicate), (n + 1, true));
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_shard_is_handed_over_without_an_error_and_back() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));

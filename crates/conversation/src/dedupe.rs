@@ -1,7 +1,7 @@
 //! What an earlier send with the same `client_msg_id` became. Each conversation remembers 30 days:
 //! the latest part in memory, all of it in the store's projection.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, HashSet, VecDeque};
 use std::hash::{BuildHasherDefault, Hasher};
 
 use serde::{Deserialize, Serialize};
@@ -87,39 +87,91 @@ pub fn fingerprint_of_amendment(seq: u64, amendment: &Amendment) -> u64 {
 /// Sends remembered in memory, for each conversation.
 pub const DEDUPE_RECENT: usize = 512;
 /// Sends of which memory knows, for each conversation, at least that they happened: 8 bytes each
-/// and their table.
+/// and their table. Full: it keeps the recent ones, and the senders are preloaded again.
 pub const DEDUPE_KNOWN: usize = 65_536;
+/// Sends of one sender that are preloaded. The store is asked about each send of one who has more.
+pub const PRELOAD_SENDS: usize = 4_096;
+/// The same of all senders; each sender counts as one more. So a preload alone never fills the memory.
+const PRELOADED_MAX: usize = DEDUPE_KNOWN / 2;
 
-/// The part of the memory that is at hand: what the latest sends became, and the hashes of all
-/// sends since it was complete. While those are complete, a send whose hash is not among them is
-/// surely new, and the store is not asked. A collision of hashes costs one such question and
-/// nothing else.
+/// The part of the memory that is at hand: what the latest sends became, and hashes of earlier ones.
+/// Where the hashes of a sender are complete, a send that is not among them is surely new. Then the
+/// store is not asked. A collision of hashes costs one such question and nothing else.
 #[derive(Clone, Debug)]
 pub struct Dedupe {
     /// By hash. The names beside it tell a collision from a match.
     recent: HashMap<u64, (UserId, ClientMsgId, Seen), AsIs>,
     order: VecDeque<u64>,
-    /// None when the hashes are not complete, or no longer.
-    known: Option<HashSet<u64, AsIs>>,
+    /// Always includes the recent ones.
+    known: HashSet<u64, AsIs>,
+    /// None while `known` is complete for everybody.
+    preloaded: Option<Preloaded>,
+}
+
+/// The senders whose earlier sends were read from the store.
+#[derive(Clone, Debug, Default)]
+struct Preloaded {
+    /// Whether all sends of that sender are known.
+    senders: BTreeMap<UserId, bool>,
+    /// Up to [`PRELOADED_MAX`].
+    count: usize,
+    /// How often `known` was full.
+    generation: u64,
+}
+
+/// Permission to read the `client_msg_id`s of a sender from the store.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Preload {
+    pub sender: UserId,
+    /// More are of no use.
+    pub limit: usize,
+    generation: u64,
 }
 
 impl Dedupe {
     /// The memory of a conversation in which nothing was ever sent.
     #[must_use]
     pub fn complete() -> Self {
-        Self { known: Some(HashSet::default()), ..Self::partial() }
+        let (recent, known) = (HashMap::default(), HashSet::default());
+        Self { recent, order: VecDeque::new(), known, preloaded: None }
     }
 
     /// The memory of a conversation with a past that only the store remembers.
     #[must_use]
     pub fn partial() -> Self {
-        Self { recent: HashMap::default(), order: VecDeque::new(), known: None }
+        Self { preloaded: Some(Preloaded::default()), ..Self::complete() }
     }
 
     /// Whether nothing was ever sent under this name, so that the store need not be asked.
     #[must_use]
     pub fn is_surely_new(&self, sender: &UserId, client_msg_id: &ClientMsgId) -> bool {
-        self.known.as_ref().is_some_and(|known| !known.contains(&key_hash(sender, client_msg_id)))
+        let is_complete = |preloaded: &Preloaded| preloaded.senders.get(sender) == Some(&true);
+        self.preloaded.as_ref().is_none_or(is_complete)
+            && !self.known.contains(&key_hash(sender, client_msg_id))
+    }
+
+    /// What to read, so that the store need not be asked about this sender again. Call it only
+    /// while every send that the store lacks is among the [`DEDUPE_RECENT`] last.
+    #[must_use]
+    pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
+        let Preloaded { senders, count, generation } = self.preloaded.as_ref()?;
+        let limit = PRELOADED_MAX.saturating_sub(*count).min(PRELOAD_SENDS);
+        let preload = || Preload { sender: sender.clone(), limit, generation: *generation };
+        (limit > 0 && !senders.contains_key(sender)).then(preload)
+    }
+
+    /// Takes what the store has answered; none if the sender has more than the limit.
+    pub fn preload(&mut self, asked: Preload, sent: Option<&[ClientMsgId]>) {
+        // Sends that were made during the read may be forgotten by now.
+        let Some(preloaded) =
+            self.preloaded.as_mut().filter(|it| it.generation == asked.generation)
+        else {
+            return;
+        };
+        let ids = sent.unwrap_or_default();
+        self.known.extend(ids.iter().map(|id| key_hash(&asked.sender, id)));
+        preloaded.count += 1 + ids.len();
+        preloaded.senders.insert(asked.sender, sent.is_some());
     }
 
     /// An upper estimate of what it takes in memory, bytes.
@@ -128,11 +180,12 @@ impl Dedupe {
         // Names that are too long to stand inline.
         const NAMES_BYTES: usize = 96;
         let recent = size_of::<(u64, (UserId, ClientMsgId, Seen))>() + 1;
-        let known = self.known.as_ref().map_or(0, HashSet::capacity);
+        let senders = self.preloaded.as_ref().map_or(0, |preloaded| preloaded.senders.len());
         self.recent.capacity() * recent
             + self.recent.len() * NAMES_BYTES
             + self.order.capacity() * size_of::<u64>()
-            + known * (size_of::<u64>() + 1) * 8 / 7
+            + self.known.capacity() * (size_of::<u64>() + 1) * 8 / 7
+            + senders * (2 * size_of::<(UserId, bool)>() + NAMES_BYTES)
     }
 
     /// What this send became, as far as it is at hand.
@@ -146,13 +199,12 @@ impl Dedupe {
     /// the bound. Of two names with one hash the newer is at hand; the store answers for the older.
     pub fn remember(&mut self, sender: &UserId, client_msg_id: &ClientMsgId, seen: Seen) {
         let hash = key_hash(sender, client_msg_id);
-        if let Some(known) = &mut self.known {
-            if known.len() < DEDUPE_KNOWN {
-                known.insert(hash);
-            } else {
-                self.known = None;
-            }
+        if self.known.len() >= DEDUPE_KNOWN {
+            self.known = self.order.iter().copied().collect();
+            let generation = self.preloaded.as_ref().map_or(0, |it| it.generation) + 1;
+            self.preloaded = Some(Preloaded { generation, ..Preloaded::default() });
         }
+        self.known.insert(hash);
         // Clones of ids copy inline text or count a reference up; they do not allocate.
         if self.recent.insert(hash, (sender.clone(), client_msg_id.clone(), seen)).is_some() {
             return;
@@ -232,6 +284,50 @@ mod tests {
         }
         assert!(!dedupe.is_surely_new(&sender, &id));
         assert!(dedupe.recent.len() <= DEDUPE_RECENT && dedupe.order.len() <= DEDUPE_RECENT);
+    }
+
+    #[test]
+    fn a_preloaded_sender_is_known_with_what_they_sent_before_and_during_the_read() {
+        let mut dedupe = Dedupe::partial();
+        let ((ann, before), (_, during), (_, new)) = (name(0), name(3), name(6));
+        let asked = dedupe.wants_preload(&ann).unwrap();
+        dedupe.remember(&ann, &during, seen(2));
+        dedupe.preload(asked, Some(std::slice::from_ref(&before)));
+        assert!(dedupe.is_surely_new(&ann, &new));
+        assert!(!dedupe.is_surely_new(&ann, &before) && !dedupe.is_surely_new(&ann, &during));
+        let (bob, id) = name(1);
+        assert!(!dedupe.is_surely_new(&bob, &id), "another sender");
+        dedupe.preload(dedupe.wants_preload(&bob).unwrap(), None);
+        assert!(!dedupe.is_surely_new(&bob, &id), "one who has sent too much");
+        assert_eq!((dedupe.wants_preload(&ann), dedupe.wants_preload(&bob)), (None, None));
+    }
+
+    #[test]
+    fn a_preload_that_began_before_memory_was_full_counts_for_nothing() {
+        let mut dedupe = Dedupe::partial();
+        let (ann, first) = name(0);
+        let stale = dedupe.wants_preload(&ann).unwrap();
+        for n in 0..=DEDUPE_KNOWN {
+            let (sender, id) = name(n);
+            dedupe.remember(&sender, &id, seen(1));
+        }
+        dedupe.preload(stale, Some(&[]));
+        assert!(!dedupe.is_surely_new(&ann, &first));
+        dedupe.preload(dedupe.wants_preload(&ann).unwrap(), Some(&[]));
+        let (_, unprojected) = name(DEDUPE_KNOWN - 1);
+        assert!(!dedupe.is_surely_new(&ann, &unprojected), "the recent ones stay known");
+    }
+
+    #[test]
+    fn preloads_are_bounded_in_sum() {
+        let mut dedupe = Dedupe::partial();
+        let senders = (0..).map(|n| UserId::new(format!("u{n}")).unwrap());
+        for sender in senders {
+            let Some(asked) = dedupe.wants_preload(&sender) else { break };
+            let sent: Vec<_> = (0..asked.limit).map(|n| name(n).1).collect();
+            dedupe.preload(asked, Some(&sent));
+        }
+        assert!(dedupe.known.len() <= PRELOADED_MAX);
     }
 
     #[test]

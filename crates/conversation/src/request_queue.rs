@@ -49,6 +49,12 @@ impl<T> RequestQueue<T> {
         self.head_ticket..self.head_ticket + self.waiting.len() as u64
     }
 
+    /// Whether this queue has given out the ticket, and no other one of the conversation.
+    #[must_use]
+    pub fn has_issued(&self, ticket: u64) -> bool {
+        ticket >> 32 == self.head_ticket >> 32
+    }
+
     /// The request with this ticket, if it still waits.
     pub fn get_mut(&mut self, ticket: u64) -> Option<&mut T> {
         let index = usize::try_from(ticket.checked_sub(self.head_ticket)?).ok()?;

@@ -160,6 +160,11 @@ layer! {
             sender: ref & UserId,
             client_msg_id: ref & ClientMsgId
         ) -> Option<Seen>;
+        fn client_msg_ids(
+            id: ConversationId,
+            sender: ref & UserId,
+            limit: usize
+        ) -> Option<Vec<ClientMsgId>>;
         fn inbox(user_stream: ConversationId) -> Vec<InboxRow>;
         fn heads(ids: ref & [ConversationId]) -> Vec<Option<Heads>>;
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;

@@ -72,6 +72,14 @@ pub(crate) trait Rows: Send + Sync + 'static {
         limit: usize,
     ) -> Result<Vec<Bytes>, StoreError>;
 
+    /// The clustering keys of a kind in a [`Partition::Sender`], in any order, at most `limit`.
+    async fn keys(
+        &self,
+        kind: Kind,
+        sender: &Partition,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreError>;
+
     /// At most `limit` conversations of the shard's zone, in an order of the store's own.
     async fn scan(
         &self,
@@ -306,6 +314,21 @@ impl<S: Rows> Projections for S {
     ) -> Result<Option<Seen>, StoreError> {
         let partition = Partition::Sender(id, sender.clone());
         one::<DedupeRow>(self, partition, ClusteringKey::Send(client_msg_id.clone())).await
+    }
+
+    async fn client_msg_ids(
+        &self,
+        id: ConversationId,
+        sender: &UserId,
+        limit: usize,
+    ) -> Result<Option<Vec<ClientMsgId>>, StoreError> {
+        let partition = Partition::Sender(id, sender.clone());
+        let keys = self.keys(Kind::Dedupe, &partition, limit.saturating_add(1)).await?;
+        let read = |key: &Vec<u8>| {
+            let id = std::str::from_utf8(key).ok().and_then(|text| ClientMsgId::new(text).ok());
+            id.ok_or_else(|| unreadable(self, Kind::Dedupe))
+        };
+        (keys.len() <= limit).then(|| keys.iter().map(read).collect()).transpose()
     }
 
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError> {

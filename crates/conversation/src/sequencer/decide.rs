@@ -11,7 +11,7 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, User
 
 use super::settings::check_name;
 use super::{Conversation, Decision, Member, Outcome, check_draft, not_found};
-use crate::dedupe::{Seen, fingerprint};
+use crate::dedupe::{Preload, Seen, fingerprint};
 use crate::moving::DecisionContext;
 use crate::roles::{self, MembershipRequest};
 
@@ -21,6 +21,18 @@ impl Conversation {
     pub fn needs_dedupe_lookup(&self, actor: &Actor, command: &Command) -> bool {
         let Some(client_msg_id) = command.client_msg_id() else { return false };
         self.facts_for(&actor.tenant).is_ok() && self.is_in_doubt(&actor.user, client_msg_id)
+    }
+
+    /// See [`Dedupe::wants_preload`](crate::dedupe::Dedupe::wants_preload). Only members get a place
+    /// in memory.
+    #[must_use]
+    pub fn wants_preload(&self, sender: &UserId) -> Option<Preload> {
+        self.dedupe.wants_preload(sender).filter(|_| self.members.contains_key(sender))
+    }
+
+    /// See [`Dedupe::preload`](crate::dedupe::Dedupe::preload).
+    pub fn preload(&mut self, asked: Preload, sent: Option<&[ClientMsgId]>) {
+        self.dedupe.preload(asked, sent);
     }
 
     /// Whether only the store knows what was asked under this name, if anything was.

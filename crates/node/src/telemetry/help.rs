@@ -32,6 +32,7 @@ pub const METRICS: &[(&str, &str)] = &[
         "hearth_conversations_replayed_total",
         "Conversations that were loaded from their changes, because rows were void",
     ),
+    ("hearth_dedupe_lookups_total", "Sends that waited for the store to say whether they are new"),
     ("hearth_edge_ack_seconds", "From a message at this edge to its acknowledgement, by home"),
     ("hearth_edge_behind_total", "Sessions that were too slow for the events of a conversation"),
     ("hearth_edge_closes_total", "Sessions that the edge has closed, by close code"),

@@ -156,6 +156,15 @@ pub trait Projections: Send + Sync {
         client_msg_id: &ClientMsgId,
     ) -> Result<Option<Seen>, StoreError>;
 
+    /// Every `client_msg_id` of this sender for which [`Projections::dedupe`] has a row, in any
+    /// order. None when there are more than `limit`.
+    async fn client_msg_ids(
+        &self,
+        id: ConversationId,
+        sender: &UserId,
+        limit: usize,
+    ) -> Result<Option<Vec<ClientMsgId>>, StoreError>;
+
     /// The lines of a user's own stream, in the order of conversation ids. Left conversations are
     /// included and say so.
     async fn inbox(&self, user_stream: ConversationId) -> Result<Vec<InboxRow>, StoreError>;

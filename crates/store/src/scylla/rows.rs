@@ -34,6 +34,8 @@ const BATCH_BYTES_MAX: usize = 32 * 1024;
 /// Partitions over which the sends of one user to one conversation are spread: a bot may send for
 /// years.
 const SENDER_PARTS: u64 = 16;
+/// Of these, so many are read at once.
+const PARTS_AT_ONCE: usize = 4;
 
 /// Which of its parts a row of [`Partition::Sender`] lies in; 0 in the other shapes.
 fn part(partition: &Partition, key: &[u8]) -> i8 {
@@ -132,6 +134,20 @@ impl Handle {
         batch.set_execution_profile_handle(Some(reach.profile.clone()));
         batch.set_is_idempotent(true);
         self.scylla.repeat(reach, || Box::pin(self.scylla.session.batch(&batch, &group.rows))).await
+    }
+
+    /// The keys in one part of a [`Partition::Sender`].
+    async fn keys_of(
+        &self,
+        kind: Kind,
+        sender: &Partition,
+        part: i8,
+        limit: usize,
+    ) -> Result<Vec<(Vec<u8>,)>, StoreError> {
+        let (reach, statements) = self.reach(sender.conversation().shard)?;
+        let mut values = self.partition_values(sender, part)?;
+        values.extend([kind_value(kind), CqlValue::Int(limit_value(limit))]);
+        self.scylla.rows(&reach, self.bound(&statements.keys_of_sender, &values)?, limit).await
     }
 
     /// Keys and values of the rows of a bucket between two keys, both inclusive.
@@ -234,6 +250,25 @@ impl Rows for Handle {
 
     /// In the order of tokens, which is that of no key. (Of two with one token, once in 2^64, one
     /// may be passed over.)
+    async fn keys(
+        &self,
+        kind: Kind,
+        sender: &Partition,
+        limit: usize,
+    ) -> Result<Vec<Vec<u8>>, StoreError> {
+        let parts = (0..).take(SENDER_PARTS as usize);
+        let reads: Vec<_> = parts.map(|part| self.keys_of(kind, sender, part, limit)).collect();
+        let mut reads = futures_util::stream::iter(reads).buffer_unordered(PARTS_AT_ONCE);
+        let mut keys = Vec::new();
+        while keys.len() < limit
+            && let Some(found) = reads.try_next().await?
+        {
+            keys.extend(found.into_iter().map(|(key,)| key));
+        }
+        keys.truncate(limit);
+        Ok(keys)
+    }
+
     async fn scan(
         &self,
         shard: ShardId,

@@ -15,6 +15,7 @@ const SMALL_ROWS: i32 = 1_000;
 
 /// The key of a shard.
 const SHARD: &str = "home = ? AND class = ? AND n = ?";
+const PART_OF_SENDER: &str = "conv = ? AND sender = ? AND part = ? AND kind = ? LIMIT ?";
 
 /// Of one zone. Writes take what is written first (write time, then value), then the key.
 pub(super) struct Statements {
@@ -34,6 +35,8 @@ pub(super) struct Statements {
     pub(super) of_kinds: PreparedStatement,
     /// Rows of [`Statements::by_bucket`] in a range.
     pub(super) numbered: PreparedStatement,
+    /// Keys of one part of [`Statements::by_sender`].
+    pub(super) keys_of_sender: PreparedStatement,
     /// All conversations.
     pub(super) scan: PreparedStatement,
     pub(super) scan_on: PreparedStatement,
@@ -104,6 +107,7 @@ impl Statements {
                 MEDIUM_ROWS,
             )
             .await?,
+            keys_of_sender: get("row_by_sender", "key", PART_OF_SENDER).await?,
             scan: one(format!("SELECT DISTINCT conv FROM {z}.row_by_conversation LIMIT ?")).await?,
             scan_on: one(format!(
                 "SELECT DISTINCT conv FROM {z}.row_by_conversation \

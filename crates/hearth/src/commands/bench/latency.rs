@@ -95,7 +95,7 @@ pub(super) async fn run(
     if options.reloaded {
         stage.reload(run, target, &mut sessions).await?;
     } else {
-        report.note("The groups are new. One that its owner has loaded from the store pays another quorum read for each send: see --reloaded.");
+        report.note("The groups are new. For groups that their owner has loaded from the store, see --reloaded.");
     }
     stage.shuffle();
     let survey = Survey::new(target, 0..regions).await?;
