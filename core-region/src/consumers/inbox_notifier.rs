@@ -9,23 +9,24 @@ mod activity;
 mod pace;
 
 use std::num::NonZeroUsize;
+use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use conversation::directory::letters;
 use conversation::log::LogFrame;
 use futures_util::future::{Either, FutureExt as _, OptionFuture, join, join_all};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
-use tokio::time::{Instant, sleep_until};
 use tokio_util::sync::CancellationToken;
 use wire::change::{Blocked, Change, Event, ProfileChanged, Setting};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use self::activity::ActivityNotes;
-use self::pace::Pace;
+use self::pace::{AT_ONCE, Pace};
 use super::{Consumer, ConsumerContext, ConsumerError, Done};
 use crate::retry::retry_forever;
 
@@ -33,17 +34,23 @@ use crate::retry::retry_forever;
 const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");
 /// Commands of one shard that are sent and not answered. Full: later frames wait.
 const OUTSTANDING_MAX: usize = 4_096;
+/// The same of paced notes, sent or not.
+const PACED_MAX: usize = 16_384;
 
 /// A conversation's tenant and, of a group, its name.
 type Facts = (TenantId, Option<SmolStr>);
+/// A command, where it goes, and in whose name.
+type Note = (ConversationId, Actor, MeshCommand);
 
 /// See the module.
 pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
     pace: Arc<Pace>,
-    /// One for each frame with paced notes; cancelled when all of them have left.
-    paced: Vec<CancellationToken>,
+    /// As `outstanding`, of the frames whose notes are paced: the others do not wait for them.
+    waiting: Arc<Semaphore>,
+    /// The conversations of such frames; cancelled when all notes of the frame have left.
+    paced: Vec<(ConversationId, CancellationToken)>,
     activity: ActivityNotes,
 }
 
@@ -53,6 +60,7 @@ impl InboxNotifier {
         let pace = Arc::<Pace>::default();
         move || Self {
             pace: pace.clone(),
+            waiting: Arc::new(Semaphore::new(PACED_MAX)),
             paced: Vec::new(),
             facts: LruCache::new(FACTS_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
@@ -60,45 +68,52 @@ impl InboxNotifier {
         }
     }
 
-    /// Sends the first notes now and the others at the core's pace. Ends when all are answered.
+    /// Sends few notes now, and many at the core's pace. Ends when all are answered.
     fn send(
         &mut self,
-        notes: Vec<(ConversationId, Actor, MeshCommand)>,
+        frame: &LogFrame,
+        notes: Vec<Note>,
         context: &ConsumerContext,
-    ) -> impl Future<Output: Send> + Send + use<> {
+    ) -> impl Future<Output = ()> + Send + use<> {
+        if notes.len() <= AT_ONCE {
+            return Either::Left(join_all(notes.into_iter().map(|it| ask(context, it))).map(drop));
+        }
         let all_left = CancellationToken::new();
-        self.paced.push(all_left.clone());
-        let unsent = Arc::new(all_left.drop_guard());
-        join_all(notes.into_iter().enumerate().map(|(index, (stream, actor, command))| {
-            let answer = match self.pace.slot(index, Instant::now()) {
-                None => Either::Left(context.ask(stream, actor, command)),
-                // Later notes about members may pass it: `at_ver` orders them.
-                Some(slot) => {
-                    let (context, unsent) = (context.clone(), unsent.clone());
-                    Either::Right(sleep_until(slot).then(move |()| {
-                        let _unsent = unsent;
-                        context.ask(stream, actor, command)
-                    }))
+        let changed = frame.changes.iter().filter(|change| change.event.changes_membership());
+        self.paced.extend(changed.map(|change| (change.conversation, all_left.clone())));
+        let unsent = all_left.drop_guard();
+        let (pace, context) = (self.pace.clone(), context.clone());
+        Either::Right(async move {
+            let mut answers = FuturesUnordered::new();
+            // Later notes about members may pass these: `at_ver` orders them.
+            for note in notes {
+                let mut turn = pin!(pace.turn());
+                loop {
+                    tokio::select! {
+                        biased;
+                        Some(()) = answers.next() => {}
+                        () = &mut turn => break,
+                    }
                 }
-            };
-            async move {
-                if let Err(refusal) = answer.await {
-                    tracing::error!(?refusal, %stream, "a note was refused and is left out");
-                }
+                answers.push(ask(&context, note));
             }
-        }))
+            drop(unsent);
+            answers.collect().await
+        })
     }
 
-    /// They leave after the paced notes: a stream drops the activity of a conversation that its user
-    /// has not joined yet.
+    /// They leave after the paced notes of the frame's conversations: a stream drops the activity of
+    /// a conversation that its user has not joined yet.
     fn activity_notes(
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
-        self.paced.retain(|all_left| !all_left.is_cancelled());
+        self.paced.retain(|(_, all_left)| !all_left.is_cancelled());
         let notes = self.activity.about(frame, context)?;
-        let paced = join_all(self.paced.iter().cloned().map(CancellationToken::cancelled_owned));
+        let is_here = |id| frame.changes.iter().any(|change| change.conversation == id);
+        let paced = self.paced.iter().filter(|(id, _)| is_here(*id));
+        let paced = join_all(paced.map(|(_, all_left)| all_left.clone().cancelled_owned()));
         Some(paced.then(|_| notes))
     }
 }
@@ -114,6 +129,9 @@ impl Consumer for InboxNotifier {
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
+        if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
+            self.pace.note_message();
+        }
         let mut commands = Vec::new();
         for change in &frame.changes {
             commands.extend(self.commands_for(change, frame.slot, context).await?);
@@ -123,10 +141,15 @@ impl Consumer for InboxNotifier {
             let active = self.activity_notes(&frame, context);
             return Ok(active.map_or(Done::Now, |notes| Done::When(Box::pin(notes))));
         }
-        let permits = (commands.len() + told.len()).min(OUTSTANDING_MAX) as u32;
+        let (room, most) = if commands.len() <= AT_ONCE {
+            (&self.outstanding, OUTSTANDING_MAX)
+        } else {
+            (&self.waiting, PACED_MAX)
+        };
+        let permits = (commands.len() + told.len()).min(most) as u32;
         // Never closed. What is outstanding of earlier frames goes on meanwhile.
-        let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
-        let sent = self.send(commands, context);
+        let permit = room.clone().acquire_many_owned(permits).await.ok();
+        let sent = self.send(&frame, commands, context);
         let active = self.activity_notes(&frame, context);
         let told = told.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
@@ -161,7 +184,7 @@ impl InboxNotifier {
         change: &Change,
         slot: Slot,
         context: &ConsumerContext,
-    ) -> Result<Vec<(ConversationId, Actor, MeshCommand)>, ConsumerError> {
+    ) -> Result<Vec<Note>, ConsumerError> {
         let conversation = change.conversation;
         if conversation.kind == ConversationKind::User {
             return Ok(Vec::new());
@@ -223,7 +246,7 @@ impl InboxNotifier {
         &mut self,
         frame: &LogFrame,
         context: &ConsumerContext,
-    ) -> Result<Vec<(ConversationId, Actor, MeshCommand)>, ConsumerError> {
+    ) -> Result<Vec<Note>, ConsumerError> {
         let mut told = Vec::new();
         for change in &frame.changes {
             let stream = change.conversation;
@@ -268,6 +291,17 @@ impl InboxNotifier {
         self.facts.put(id, facts.clone());
         Ok(Some(facts))
     }
+}
+
+fn ask(
+    context: &ConsumerContext,
+    (stream, actor, command): Note,
+) -> impl Future<Output = ()> + Send + use<> {
+    context.ask(stream, actor, command).map(move |answer| {
+        if let Err(refusal) = answer {
+            tracing::error!(?refusal, %stream, "a note was refused and is left out");
+        }
+    })
 }
 
 /// Whom a user's own stream tells.

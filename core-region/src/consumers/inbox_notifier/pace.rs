@@ -1,31 +1,58 @@
 //! Spaces the notes of large changes of members. A thousand notes at once would take a core from
-//! its messages for a tenth of a second.
+//! its messages for a tenth of a second. While the core commits messages, notes go slower still.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep_until};
 
-/// Notes of a frame that leave at once: small groups do not wait behind large ones.
-const AT_ONCE: usize = 32;
-/// Between two of the others: 2,500 a second.
+/// The notes of a frame with no more leave at once: small groups do not wait behind large ones.
+pub(super) const AT_ONCE: usize = 64;
+/// Between two notes: 2,500 a second.
 const GAP: Duration = Duration::from_micros(400);
+/// The same beside messages: 500 a second.
+const GAP_BESIDE_MESSAGES: Duration = Duration::from_millis(2);
+/// So long after a message, the next one is expected.
+const QUIET: Duration = Duration::from_millis(200);
+/// A timer is up to so late. That much idle time is saved up.
+const SLACK: Duration = Duration::from_millis(2);
 
 /// One for all shards of a core.
 #[derive(Default)]
-pub(super) struct Pace {
-    last: Mutex<Option<Instant>>,
+pub(super) struct Pace(Mutex<Last>);
+
+#[derive(Default)]
+struct Last {
+    note: Option<Instant>,
+    message: Option<Instant>,
 }
 
 impl Pace {
-    /// When the note with this index in its frame leaves. None: now.
-    pub(super) fn slot(&self, index: usize, now: Instant) -> Option<Instant> {
-        if index < AT_ONCE {
-            return None;
+    /// The core has committed a message.
+    pub(super) fn note_message(&self) {
+        self.last().message = Some(Instant::now());
+    }
+
+    /// Waits until one more note may leave. Frames that ask one note at a time take turns.
+    pub(super) async fn turn(&self) {
+        let now = Instant::now();
+        let slot = self.slot(now);
+        if slot > now {
+            sleep_until(slot).await;
         }
-        let mut last = self.last.lock().unwrap_or_else(PoisonError::into_inner);
-        *last = Some(last.map_or(now, |last| last.max(now)) + GAP);
-        *last
+    }
+
+    fn slot(&self, now: Instant) -> Instant {
+        let mut last = self.last();
+        let is_quiet = last.message.is_none_or(|message| message + QUIET <= now);
+        let gap = if is_quiet { GAP } else { GAP_BESIDE_MESSAGES };
+        let earliest = now.checked_sub(SLACK).unwrap_or(now);
+        let slot = last.note.map_or(now, |note| (note + gap).max(earliest));
+        *last.note.insert(slot)
+    }
+
+    fn last(&self) -> MutexGuard<'_, Last> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -34,13 +61,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn large_changes_share_one_pace_and_small_ones_pass_them() {
+    fn notes_go_slower_beside_messages_and_idle_time_is_not_saved_up() {
         let (pace, now) = (Pace::default(), Instant::now());
-        let end = |notes, now| (0..notes).filter_map(|index| pace.slot(index, now)).max();
-        assert_eq!(end(AT_ONCE + 100, now), Some(now + GAP * 100));
-        assert_eq!(end(AT_ONCE, now), None);
-        assert_eq!(end(AT_ONCE + 100, now), Some(now + GAP * 200));
-        let later = now + GAP * 1_000;
-        assert_eq!(end(AT_ONCE + 1, later), Some(later + GAP), "idle time is not saved up");
+        let end = |notes, now| (0..notes).map(|_| pace.slot(now)).max().unwrap();
+        assert_eq!(end(101, now), now + GAP * 100);
+        pace.last().message = Some(now);
+        assert_eq!(end(10, now), now + GAP * 100 + GAP_BESIDE_MESSAGES * 10);
+        let later = now + QUIET;
+        assert_eq!(end(101, later), later - SLACK + GAP * 100);
     }
 }
