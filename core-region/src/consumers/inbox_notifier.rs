@@ -7,26 +7,25 @@
 
 mod activity;
 mod pace;
+mod paced;
 
 use std::num::NonZeroUsize;
-use std::pin::pin;
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use conversation::directory::letters;
 use conversation::log::LogFrame;
-use futures_util::future::{Either, FutureExt as _, OptionFuture, join, join_all};
-use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use futures_util::future::{FutureExt as _, OptionFuture, join, join_all, join3};
 use lru::LruCache;
 use smol_str::SmolStr;
 use tokio::sync::Semaphore;
-use tokio_util::sync::CancellationToken;
 use wire::change::{Blocked, Change, Event, ProfileChanged, Setting};
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 
 use self::activity::ActivityNotes;
-use self::pace::{AT_ONCE, Pace};
+use self::pace::Pace;
+use self::paced::PacedFrames;
 use super::{Consumer, ConsumerContext, ConsumerError, Done};
 use crate::retry::retry_forever;
 
@@ -34,8 +33,9 @@ use crate::retry::retry_forever;
 const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");
 /// Commands of one shard that are sent and not answered. Full: later frames wait.
 const OUTSTANDING_MAX: usize = 4_096;
-/// The same of paced notes, sent or not.
-const PACED_MAX: usize = 16_384;
+/// Notes of a frame that leave at once. A change whose notes do not fit is paced: small groups do
+/// not wait behind large ones.
+const AT_ONCE: usize = 64;
 
 /// A conversation's tenant and, of a group, its name.
 type Facts = (TenantId, Option<SmolStr>);
@@ -47,10 +47,7 @@ pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
     pace: Arc<Pace>,
-    /// As `outstanding`, of the frames whose notes are paced: the others do not wait for them.
-    waiting: Arc<Semaphore>,
-    /// The conversations of such frames; cancelled when all notes of the frame have left.
-    paced: Vec<(ConversationId, CancellationToken)>,
+    paced: PacedFrames,
     activity: ActivityNotes,
 }
 
@@ -60,46 +57,11 @@ impl InboxNotifier {
         let pace = Arc::<Pace>::default();
         move || Self {
             pace: pace.clone(),
-            waiting: Arc::new(Semaphore::new(PACED_MAX)),
-            paced: Vec::new(),
+            paced: PacedFrames::new(pace.clone()),
             facts: LruCache::new(FACTS_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
             activity: ActivityNotes::default(),
         }
-    }
-
-    /// Sends few notes now, and many at the core's pace. Ends when all are answered.
-    fn send(
-        &mut self,
-        frame: &LogFrame,
-        notes: Vec<Note>,
-        context: &ConsumerContext,
-    ) -> impl Future<Output = ()> + Send + use<> {
-        if notes.len() <= AT_ONCE {
-            return Either::Left(join_all(notes.into_iter().map(|it| ask(context, it))).map(drop));
-        }
-        let all_left = CancellationToken::new();
-        let changed = frame.changes.iter().filter(|change| change.event.changes_membership());
-        self.paced.extend(changed.map(|change| (change.conversation, all_left.clone())));
-        let unsent = all_left.drop_guard();
-        let (pace, context) = (self.pace.clone(), context.clone());
-        Either::Right(async move {
-            let mut answers = FuturesUnordered::new();
-            // Later notes about members may pass these: `at_ver` orders them.
-            for note in notes {
-                let mut turn = pin!(pace.turn());
-                loop {
-                    tokio::select! {
-                        biased;
-                        Some(()) = answers.next() => {}
-                        () = &mut turn => break,
-                    }
-                }
-                answers.push(ask(&context, note));
-            }
-            drop(unsent);
-            answers.collect().await
-        })
     }
 
     /// They leave after the paced notes of the frame's conversations: a stream drops the activity of
@@ -109,12 +71,8 @@ impl InboxNotifier {
         frame: &LogFrame,
         context: &ConsumerContext,
     ) -> Option<impl Future<Output = Result<(), ConsumerError>> + Send + use<>> {
-        self.paced.retain(|(_, all_left)| !all_left.is_cancelled());
         let notes = self.activity.about(frame, context)?;
-        let is_here = |id| frame.changes.iter().any(|change| change.conversation == id);
-        let paced = self.paced.iter().filter(|(id, _)| is_here(*id));
-        let paced = join_all(paced.map(|(_, all_left)| all_left.clone().cancelled_owned()));
-        Some(paced.then(|_| notes))
+        Some(self.paced.left(frame).then(|_| notes))
     }
 }
 
@@ -132,24 +90,29 @@ impl Consumer for InboxNotifier {
         if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
             self.pace.note_message();
         }
-        let mut commands = Vec::new();
+        let (mut at_once, mut paced) = (Vec::new(), Vec::new());
         for change in &frame.changes {
-            commands.extend(self.commands_for(change, frame.slot, context).await?);
+            let notes = self.commands_for(change, frame.slot, context).await?;
+            let fits = at_once.len() + notes.len() <= AT_ONCE;
+            let list = if fits { &mut at_once } else { &mut paced };
+            list.extend(notes);
         }
         let told = self.told_in(&frame, context).await?;
-        if commands.is_empty() && told.is_empty() {
-            let active = self.activity_notes(&frame, context);
-            return Ok(active.map_or(Done::Now, |notes| Done::When(Box::pin(notes))));
+        if at_once.is_empty() && paced.is_empty() && told.is_empty() {
+            let Some(active) = self.activity_notes(&frame, context) else { return Ok(Done::Now) };
+            self.paced.note_open();
+            return Ok(Done::When(Box::pin(active)));
         }
-        let (room, most) = if commands.len() <= AT_ONCE {
-            (&self.outstanding, OUTSTANDING_MAX)
-        } else {
-            (&self.waiting, PACED_MAX)
-        };
-        let permits = (commands.len() + told.len()).min(most) as u32;
+        self.paced.note_open();
+        let permits = (at_once.len() + told.len()).min(OUTSTANDING_MAX) as u32;
         // Never closed. What is outstanding of earlier frames goes on meanwhile.
-        let permit = room.clone().acquire_many_owned(permits).await.ok();
-        let sent = self.send(&frame, commands, context);
+        let permit = self.outstanding.clone().acquire_many_owned(permits).await.ok();
+        let sent = join_all(at_once.into_iter().map(|note| ask(context, note)));
+        let paced = if paced.is_empty() {
+            None
+        } else {
+            Some(self.paced.send(&frame, paced, context).await)
+        };
         let active = self.activity_notes(&frame, context);
         let told = told.into_iter().map(|(to, actor, command)| {
             let context = context.clone();
@@ -173,7 +136,7 @@ impl Consumer for InboxNotifier {
         };
         Ok(Done::When(Box::pin(async move {
             let active = async { OptionFuture::from(active).await.unwrap_or(Ok(())) };
-            join(joined, active).await.1
+            join3(joined, OptionFuture::from(paced), active).await.2
         })))
     }
 }

@@ -135,3 +135,25 @@ async fn a_user_has_ten_sessions_a_type_of_device_and_hears_so_before_the_upgrad
     crate::harness::until("the session has ended", || bench.edge.status().sessions < 10).await;
     bench.session("ann").await;
 }
+
+#[tokio::test]
+async fn large_frames_that_wait_for_their_users_turn_come_whole_and_in_order() {
+    const MESSAGES: u64 = 40;
+    let bench = Bench::start().await;
+    let tea = bench.group("ann", &[]);
+    let mut sessions = Vec::new();
+    for _ in 0..8 {
+        sessions.push(bench.session("ann").await);
+    }
+    // Together twenty times what passes without a wait.
+    let body = |seq: u64| format!("{seq:0>15000}");
+    for seq in 1..=MESSAGES {
+        sessions[0].say(tea, &format!("m{seq}"), &body(seq)).await;
+    }
+    for session in &mut sessions {
+        for seq in 1..=MESSAGES {
+            let message = &session.next_of("message.new").await["payload"];
+            assert!(message["seq"] == seq && message["body"] == body(seq), "message {seq}");
+        }
+    }
+}

@@ -57,20 +57,16 @@ impl Abuse {
     }
 }
 
-/// A large frame that waits for its user's [turn](crate::transport::turns). The session waits too.
-struct Waiting {
+/// A large frame that waits for its user's [turn](crate::transport::turns). So do the frames behind
+/// it, but not those of the other direction.
+struct Waiting<T> {
     turn: Pin<Box<Sleep>>,
-    frame: Large,
-}
-
-enum Large {
-    Read(Utf8Bytes),
-    ToWrite(Bytes),
+    frame: T,
 }
 
 /// The turn that a frame of so many bytes has to wait for, if any.
 fn turn(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
-    if bytes < LARGE_BYTES {
+    if bytes < LARGE_BYTES || session.outbox.closing().is_some() {
         return None;
     }
     let pace = shared.rates.turn_bytes_per_second(&session.actor.tenant);
@@ -87,7 +83,8 @@ struct Pump<'a, S> {
     settle: Option<Pin<Box<Sleep>>>,
     /// How long the answers that wait hold a close back.
     closing: Option<Pin<Box<Sleep>>>,
-    waiting: Option<Box<Waiting>>,
+    unhandled: Option<Box<Waiting<Utf8Bytes>>>,
+    unwritten: Option<Box<Waiting<Bytes>>>,
 }
 
 /// Runs until the session ends. Events are held back for a moment, see [`crate::Limits::settle`].
@@ -97,26 +94,25 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     socket: &mut Socket<S>,
 ) -> End {
     let settle = Some(Box::pin(tokio::time::sleep(shared.limits.settle)));
-    let abuse = Abuse::default();
-    let mut pump = Pump { shared, session, socket, abuse, settle, closing: None, waiting: None };
-    std::future::poll_fn(|cx| pump.poll(cx)).await
+    let (abuse, closing, unhandled, unwritten) = Default::default();
+    let mut pump = Pump { shared, session, socket, abuse, settle, closing, unhandled, unwritten };
+    let end = std::future::poll_fn(|cx| pump.poll(cx)).await;
+    pump.release();
+    end
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.session.outbox.register(cx);
-        if self.settle.as_mut().is_some_and(|sleep| sleep.as_mut().poll(cx).is_ready()) {
+        // The frame that waits may be the first one, and a `sync`.
+        if self.unhandled.is_none()
+            && self.settle.as_mut().is_some_and(|sleep| sleep.as_mut().poll(cx).is_ready())
+        {
             self.settle();
         }
         for _ in 0..FRAMES_PER_TURN {
-            if let Some(end) = ready!(self.poll_turn(cx)) {
-                return Poll::Ready(end);
-            }
             if let Poll::Ready(gone) = self.write(cx) {
                 return Poll::Ready(gone);
-            }
-            if self.waiting.is_some() {
-                continue;
             }
             if let Some(close) = self.session.outbox.closing() {
                 return self.poll_answered(cx).map(|()| End::Close(close));
@@ -124,13 +120,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             if !self.may_read() {
                 return Poll::Pending;
             }
-            match self.socket.poll_read(cx) {
-                Poll::Pending => {
-                    let written = self.write(cx);
-                    if written.is_ready() || self.waiting.is_none() {
-                        return written;
-                    }
-                }
+            match self.poll_read(cx) {
+                Poll::Pending => return self.write(cx),
                 Poll::Ready(incoming) => {
                     if let Some(end) = self.handle(incoming) {
                         return Poll::Ready(end);
@@ -142,23 +133,51 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         Poll::Pending
     }
 
-    /// Ready when no frame waits for its turn any more.
-    fn poll_turn(&mut self, cx: &mut Context<'_>) -> Poll<Option<End>> {
-        let Some(waiting) = &mut self.waiting else { return Poll::Ready(None) };
-        ready!(waiting.turn.as_mut().poll(cx));
-        Poll::Ready(self.waiting.take().and_then(|waiting| match waiting.frame {
-            Large::Read(text) => self.handle_text(&text, self.shared.now_ms()),
-            Large::ToWrite(bytes) => {
-                self.socket.write_next(bytes);
-                None
+    /// The next thing that came in, once it has its turn.
+    fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
+        loop {
+            if let Some(waiting) = &mut self.unhandled {
+                ready!(waiting.turn.as_mut().poll(cx));
             }
-        }))
+            if let Some(waiting) = self.unhandled.take() {
+                return Poll::Ready(Incoming::Text(waiting.frame));
+            }
+            let incoming = ready!(self.socket.poll_read(cx));
+            let Incoming::Text(frame) = incoming else { return Poll::Ready(incoming) };
+            let Some(turn) = turn(self.shared, self.session, frame.len()) else {
+                return Poll::Ready(Incoming::Text(frame));
+            };
+            self.unhandled = Some(Box::new(Waiting { turn, frame }));
+        }
     }
 
-    /// Ready only when the socket is gone.
+    /// Ready only when the socket is gone. A session that closes waits for no turn.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        loop {
+            if let Some(waiting) = &mut self.unwritten
+                && waiting.turn.as_mut().poll(cx).is_pending()
+                && self.session.outbox.closing().is_none()
+            {
+                return Poll::Pending;
+            }
+            self.release();
+            let written = self.write_until_turn(cx);
+            if written.is_ready() || self.unwritten.is_none() {
+                return written;
+            }
+        }
+    }
+
+    fn release(&mut self) {
+        if let Some(waiting) = self.unwritten.take() {
+            self.socket.write_next(waiting.frame);
+        }
+    }
+
+    /// Writes until the outbox is empty, the socket is full, or a frame has to wait for its turn.
+    fn write_until_turn(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let bound = self.shared.limits.outbox();
-        let (shared, session, waiting) = (self.shared, self.session, &mut self.waiting);
+        let (shared, session, waiting) = (self.shared, self.session, &mut self.unwritten);
         let next = || {
             let mut batch = Batch::default();
             session.outbox.take(bound, COALESCE_BYTES, |next| {
@@ -169,7 +188,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
             });
             let bytes = batch.finish()?;
             let Some(turn) = turn(shared, session, bytes.len()) else { return Some(bytes) };
-            *waiting = Some(Box::new(Waiting { turn, frame: Large::ToWrite(bytes) }));
+            *waiting = Some(Box::new(Waiting { turn, frame: bytes }));
             None
         };
         match self.socket.poll_write(cx, next) {
@@ -210,30 +229,23 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         self.session.note_alive(now_ms);
         match incoming {
             Incoming::Text(text) => {
-                let Some(turn) = turn(self.shared, self.session, text.len()) else {
-                    return self.handle_text(&text, now_ms);
-                };
-                self.waiting = Some(Box::new(Waiting { turn, frame: Large::Read(text) }));
-                None
+                let handled = requests::handle(self.shared, self.session, &text);
+                if handled == Handled::Sync {
+                    self.settle = None;
+                } else {
+                    self.settle();
+                }
+                let limits = &self.shared.limits;
+                let is_nonsense = handled == Handled::Nonsense;
+                (is_nonsense
+                    && self.abuse.is_too_much(now_ms, limits.abuse_window, limits.bad_frames))
+                .then_some(End::Close(ABUSE))
             }
             Incoming::Alive => None,
             Incoming::Closed => Some(End::Left),
             Incoming::Gone => Some(End::Gone),
             Incoming::Fault(close) => Some(End::Close(close)),
         }
-    }
-
-    fn handle_text(&mut self, text: &str, now_ms: u64) -> Option<End> {
-        let handled = requests::handle(self.shared, self.session, text);
-        if handled == Handled::Sync {
-            self.settle = None;
-        } else {
-            self.settle();
-        }
-        let limits = &self.shared.limits;
-        let is_nonsense = handled == Handled::Nonsense;
-        (is_nonsense && self.abuse.is_too_much(now_ms, limits.abuse_window, limits.bad_frames))
-            .then_some(End::Close(ABUSE))
     }
 
     fn settle(&mut self) {
