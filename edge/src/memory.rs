@@ -156,10 +156,15 @@ impl Share {
 }
 
 impl Held {
+    /// The user has caused so many bytes to travel.
+    pub(crate) fn charge(&self, bytes: usize) {
+        self.user.charge(bytes, self.bytes_per_second);
+    }
+
     /// So many bytes came: the user is charged for them, and what was held beyond them is free.
     /// More than was held is not counted.
     pub(crate) fn keep(&mut self, bytes: usize) {
-        self.user.charge(bytes, self.bytes_per_second);
+        self.charge(bytes);
         self.under_way = None;
         for permit in [&mut self.share, &mut self.total] {
             let surplus = permit.num_permits().saturating_sub(units(bytes) as usize);

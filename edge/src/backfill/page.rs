@@ -5,7 +5,7 @@ use std::sync::Arc;
 use wire::ConversationId;
 use wire::command::{Actor, Answer, Query, Refusal};
 
-use super::shared_pages::{self, fetch};
+use super::shared_pages::{self, fetch, weight_of};
 use super::wanted::Wanted;
 use crate::memory::Held;
 use crate::shared::Shared;
@@ -27,7 +27,9 @@ pub(super) async fn ask(
     let pace = shared.rates.history_bytes_per_second(&actor.tenant);
     let mut held = shared.memory.hold(&actor, bytes, pace).await;
     let together = match wanted {
-        Some(wanted) => fetch(&shared, &actor.tenant, conversation, wanted, limit).await,
+        Some(wanted) => {
+            fetch(&shared, &actor.tenant, conversation, wanted, (limit, held.as_ref())).await
+        }
         None => None,
     };
     let result = match together {
@@ -41,16 +43,4 @@ pub(super) async fn ask(
         held.keep(weight_of(answer));
     }
     (result, held)
-}
-
-fn weight_of(answer: &Answer) -> usize {
-    match answer {
-        Answer::History { messages, .. } => {
-            messages.iter().map(|message| message.bytes().len()).sum()
-        }
-        Answer::Changes { changes, .. } => {
-            changes.iter().map(|delivery| delivery.change.bytes().len() + 256).sum()
-        }
-        _ => 0,
-    }
 }

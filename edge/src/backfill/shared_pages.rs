@@ -16,6 +16,7 @@ use wire::{ConversationId, TenantId};
 use super::flights::{Flight, Key, Page};
 use super::job::PAGE;
 use super::wanted::{Part, Wanted};
+use crate::memory::Held;
 use crate::shared::Shared;
 
 /// See the module. Half a page, so that each brings at least as much that is new.
@@ -24,13 +25,13 @@ const STEP: u64 = PAGE as u64 / 2;
 const TRIES: usize = 3;
 
 /// Brings at most `limit` of what is wanted. None: there is no page to share, so ask the home for
-/// exactly this.
+/// exactly this. Whoever begins a flight pays for all of its page, however little of it they want.
 pub(super) async fn fetch(
     shared: &Arc<Shared>,
     tenant: &TenantId,
     conversation: ConversationId,
     wanted: Wanted,
-    limit: u16,
+    (limit, held): (u16, Option<&Held>),
 ) -> Option<Result<Answer, Refusal>> {
     let epoch = shared.route.interest(&conversation, |i| i.epoch(&conversation))?;
     let (has_changes, after) = match wanted {
@@ -40,6 +41,7 @@ pub(super) async fn fetch(
     let key = Key { conversation, epoch, has_changes, from: after / STEP * STEP };
     for _ in 0..TRIES {
         let (Flight { number, mut page }, sender) = shared.pages.join(&key);
+        let payer = held.filter(|_| sender.is_some());
         match sender {
             // In a task of its own: a session that reads slowly would hold up the others.
             Some(sender) => {
@@ -50,6 +52,9 @@ pub(super) async fn fetch(
             None => count("shared"),
         }
         let page = page.wait_for(Option::is_some).await.ok()?.clone()?;
+        if let (Some(payer), Ok(answer)) = (payer, &page.answer) {
+            payer.charge(weight_of(answer));
+        }
         match &page.answer {
             Err(refusal) => return Some(Err(refusal.clone())),
             Ok(answer) => match wanted.part_of(answer, limit, page.is_fresh) {
@@ -146,5 +151,18 @@ async fn keep(shared: &Shared, tenant: &TenantId, key: &Key, answer: &Answer) {
         let bytes = FromOwner::Reply { rid: 0, result: Ok(answer.clone()) }.to_bytes();
         // Without it others ask the home.
         _ = state.keep_page(&name(shared, tenant, key), bytes).await;
+    }
+}
+
+/// About so many bytes.
+pub(super) fn weight_of(answer: &Answer) -> usize {
+    match answer {
+        Answer::History { messages, .. } => {
+            messages.iter().map(|message| message.bytes().len()).sum()
+        }
+        Answer::Changes { changes, .. } => {
+            changes.iter().map(|delivery| delivery.change.bytes().len() + 256).sum()
+        }
+        _ => 0,
     }
 }
