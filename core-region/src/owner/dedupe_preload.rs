@@ -10,9 +10,7 @@ use conversation::dedupe::Preload;
 use store::{Store, StoreError};
 use wire::{ClientMsgId, ConversationId, UserId};
 
-use super::cache::CacheSlot;
-use super::dedupe_lookup::in_doubt;
-use super::load::{Fetch, Fetched};
+use super::entry::Entry;
 
 /// Preloads of a shard at once. Full: the sender's next send tries again. A takeover makes all
 /// senders come together, and the store may have lost a datacenter then.
@@ -21,7 +19,8 @@ const PRELOADS_MAX: usize = 4;
 /// An answer of the store.
 pub(super) struct Preloaded {
     pub(super) id: ConversationId,
-    ticket: u64,
+    /// Only the conversation whose queue has issued it may take the answer.
+    pub(super) ticket: u64,
     asked: Preload,
     sent: Result<Option<Vec<ClientMsgId>>, StoreError>,
 }
@@ -37,34 +36,34 @@ impl DedupePreloads {
         Self { store, under_way: Vec::new() }
     }
 
-    /// Begins the preload for the sender of the request with this ticket, if one is due.
+    /// Begins the preload for a sender whose request is in doubt, if one is due. `ticket`: of that
+    /// request.
     pub(super) fn ask(
         &mut self,
-        id: ConversationId,
-        slot: &mut CacheSlot,
+        entry: &Entry,
+        sender: &UserId,
         ticket: u64,
-    ) -> Option<Fetch> {
-        let entry = slot.entry.as_ref().filter(|entry| entry.covers_since(entry.projected()))?;
-        let (sender, _) = in_doubt(entry, &slot.queue.get_mut(ticket)?.input.ask)?;
-        let asked = entry.conversation.wants_preload(sender)?;
+    ) -> Option<impl Future<Output = Preloaded> + Send + use<>> {
+        let id = entry.conversation.id();
+        let is_covered = entry.covers_since(entry.projected());
+        let asked = entry.conversation.wants_preload(sender).filter(|_| is_covered)?;
         let key = (id, sender.clone());
         if self.under_way.len() == PRELOADS_MAX || self.under_way.contains(&key) {
             return None;
         }
         self.under_way.push(key);
         let store = self.store.clone();
-        Some(Box::pin(async move {
+        Some(async move {
             let sent = store.client_msg_ids(id, &asked.sender, asked.limit).await;
-            Fetched::Preloaded(Preloaded { id, ticket, asked, sent })
-        }))
+            Preloaded { id, ticket, asked, sent }
+        })
     }
 
     /// The store has answered. Rows of voided frames do no harm: each costs one lookup.
-    pub(super) fn on_answer(&mut self, slot: Option<&mut CacheSlot>, found: Preloaded) {
-        let Preloaded { id, ticket, asked, sent } = found;
+    pub(super) fn on_answer(&mut self, entry: Option<&mut Entry>, found: Preloaded) {
+        let Preloaded { id, asked, sent, .. } = found;
         self.under_way.retain(|(of, sender)| (of, sender) != (&id, &asked.sender));
-        let slot = slot.filter(|slot| slot.queue.has_issued(ticket));
-        let Some(entry) = slot.and_then(|slot| slot.entry.as_mut()) else { return };
+        let Some(entry) = entry else { return };
         match sent {
             Ok(sent) => entry.conversation.preload(asked, sent.as_deref()),
             Err(error) => {

@@ -12,10 +12,10 @@ use super::OwnerOptions;
 use super::cache::CacheSlot;
 use super::commit::batch::Pending;
 use super::decide::{Decider, ReplyTo};
-use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, settled};
+use super::dedupe_lookup::{DedupeLookups, Lookup, QueuedRequest, in_doubt, settled};
 use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
-use super::load::Loader;
+use super::load::{Fetch, Fetched, Loader};
 use super::message_lookup::{self, MessageLookups};
 use super::projector::Projected;
 use super::query::Queries;
@@ -241,8 +241,16 @@ impl Dispatch {
     /// Asks the store for what the turn of the request with this ticket will need.
     pub(super) fn look_up(&mut self, id: ConversationId, slot: &mut CacheSlot, ticket: u64) {
         self.loader.push(self.lookups.ask(id, slot, ticket));
-        self.loader.push(self.preloads.ask(id, slot, ticket));
+        let preload = self.preload(slot, ticket);
+        self.loader.push(preload);
         self.loader.push(self.messages.ask(id, slot, ticket));
+    }
+
+    fn preload(&mut self, slot: &mut CacheSlot, ticket: u64) -> Option<Fetch> {
+        let entry = slot.entry.as_ref()?;
+        let (sender, _) = in_doubt(entry, &slot.queue.get_mut(ticket)?.input.ask)?;
+        let read = self.preloads.ask(entry, sender, ticket)?;
+        Some(Box::pin(async move { Fetched::Preloaded(read.await) }))
     }
 }
 

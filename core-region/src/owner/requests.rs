@@ -147,7 +147,8 @@ impl Requests {
             }
             Fetched::Preloaded(found) => {
                 let id = found.id;
-                dispatch.preloads.on_answer(self.cache.peek(&id), found);
+                let slot = self.cache.peek(&id).filter(|slot| slot.queue.has_issued(found.ticket));
+                dispatch.preloads.on_answer(slot.and_then(|slot| slot.entry.as_mut()), found);
                 id
             }
             Fetched::Message(found) => {

@@ -5,6 +5,7 @@
 
 mod channels;
 mod control;
+mod dedupe;
 mod log;
 mod projections;
 mod regions;
@@ -52,6 +53,7 @@ pub async fn suite(subject: &dyn Subject) {
     regions::cases(&bench).await;
     log::cases(&bench).await;
     projections::cases(&bench).await;
+    dedupe::a_send_is_remembered_with_its_place_in_the_log(&bench).await;
     channels::cases(&bench).await;
     residency::cases(&bench).await;
 }

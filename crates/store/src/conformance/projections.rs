@@ -28,7 +28,6 @@ pub(super) async fn cases(bench: &Bench<'_>) {
     changes_end_at_the_first_that_is_missing(bench).await;
     rows_of_a_later_version_are_read(bench).await;
     a_late_projection_of_a_lost_term_changes_nothing(bench).await;
-    a_send_is_remembered_with_its_place_in_the_log(bench).await;
     a_user_stream_lists_what_was_joined_and_left(bench).await;
     heads_and_read_cursors_come_in_the_order_asked(bench).await;
     a_cursor_never_moves_back_whoever_writes_it_and_when(bench).await;
@@ -47,7 +46,7 @@ pub(super) fn created(members: &[&str]) -> Event {
     Event::Created(Created { tenant, name: Some("tea".into()), by: user("ann"), members })
 }
 
-fn message(seq: u64, sender: &str, body: &str) -> Event {
+pub(super) fn message(seq: u64, sender: &str, body: &str) -> Event {
     Event::Message(Message {
         seq,
         sender: user(sender),
@@ -267,32 +266,6 @@ async fn rows_of_a_later_version_are_read(bench: &Bench<'_>) {
     let row = StampedRow { value: longer, ..StampedRow::new(&facts, stamp) };
     bench.store(1).project(shard, vec![row]).await.expect("projected");
     assert_eq!(bench.store(2).conversation(id).await, Ok(Some(before.clone())));
-}
-
-async fn a_send_is_remembered_with_its_place_in_the_log(bench: &Bench<'_>) {
-    for shard in bench.shards() {
-        let id = conversation(shard, 1, ConversationKind::Group);
-        put(&*bench.store(1), shard, 3, 8, vec![change(id, 1, message(1, "ann", "hello"))]).await;
-        let seen = |sender: &'static str, cmid: &'static str| async move {
-            let cmid = ClientMsgId::new(cmid).expect("an id");
-            bench.store(1).dedupe(id, &user(sender), &cmid).await.expect("readable")
-        };
-        let found = seen("ann", "m1").await.expect("remembered");
-        assert_eq!((found.seq, found.at), (1, at(3, 8)));
-        assert_eq!(seen("bob", "m1").await, None);
-        assert_eq!(seen("ann", "m2").await, None);
-        assert_eq!(seen("an", "nm1").await, None, "sender and id do not run together");
-        // A later term has written the first one again.
-        let sends = (1..=40).map(|n| change(id, n, message(n, "ann", "hello"))).collect();
-        put(&*bench.store(1), shard, 4, 9, sends).await;
-        let sent = async |sender, limit| {
-            bench.store(1).client_msg_ids(id, &user(sender), limit).await.expect("readable")
-        };
-        let all = sent("ann", 40).await.expect("not too many");
-        let is_there = |n| all.iter().any(|id| id.as_str() == format!("m{n}"));
-        assert!(all.len() == 40 && (1..=40).all(is_there), "{all:?}");
-        assert_eq!((sent("ann", 39).await, sent("an", 40).await), (None, Some(Vec::new())));
-    }
 }
 
 async fn a_user_stream_lists_what_was_joined_and_left(bench: &Bench<'_>) {
