@@ -12,9 +12,9 @@ use tokio::runtime::{Builder, Runtime};
 use crate::group;
 
 const USERS: usize = 5;
-/// Messages of each user for one measurement, and the pause between two: a user may send twenty a
-/// second.
+/// Messages of each user for one measurement, unless `HEARTH_HONEST_MESSAGES` names more.
 const MESSAGES: usize = 80;
+/// Between two of them: a user may send twenty a second.
 const PAUSE: Duration = Duration::from_millis(55);
 
 /// Of the honest users' sockets and timers. In the attackers' runtime they would wait for the
@@ -96,8 +96,9 @@ impl Crowd {
 
 impl Honest {
     async fn talk(&mut self) -> Vec<Duration> {
-        let mut times = Vec::with_capacity(MESSAGES);
-        for _ in 0..MESSAGES {
+        let asked = std::env::var("HEARTH_HONEST_MESSAGES").map(|count| count.parse().unwrap());
+        let mut times = Vec::new();
+        for _ in 0..asked.unwrap_or(MESSAGES) {
             self.sent += 1;
             let (id, body) = (format!("h-{}", self.sent), format!("honest {}", self.sent));
             let begun = Instant::now();
