@@ -18,6 +18,9 @@ use super::Route;
 
 /// A replica that takes longer is not waited for.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+/// A home that answers with an old state is asked so often. An idle owner reads its fence every second.
+const STALE_TRIES: usize = 12;
+const STALE_PAUSE: Duration = Duration::from_millis(250);
 
 impl Route {
     /// A question of a user that any region with the rows can answer, and its answer, no older than
@@ -34,7 +37,29 @@ impl Route {
             return Ok(answer);
         }
         count("home");
-        self.query(conversation, Some(actor), query).await
+        self.read_at_home(conversation, actor, query).await
+    }
+
+    /// An owner that was replaced answers reads until it sees its fence. Its answer is known by a
+    /// `ver` below what this edge has shown. With `region` durability that may also be a true loss.
+    async fn read_at_home(
+        self: &Arc<Self>,
+        conversation: ConversationId,
+        actor: Actor,
+        query: Query,
+    ) -> Result<Answer, Refusal> {
+        let known = match conversation.shard.durability {
+            Durability::MultiRegion => self.interest(&conversation, |it| it.shown(&conversation)),
+            Durability::Region => 0,
+        };
+        for _ in 0..STALE_TRIES {
+            let answer = self.query(conversation, Some(actor.clone()), query.clone()).await?;
+            if shown_ver(&answer).is_none_or(|ver| ver >= known) {
+                return Ok(answer);
+            }
+            tokio::time::sleep(STALE_PAUSE).await;
+        }
+        Err(super::unavailable())
     }
 
     /// As [`Route::read`], a page of the user's inbox. It shows heads of other shards, which must be

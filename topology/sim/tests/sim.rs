@@ -96,6 +96,8 @@ const OVERTAKEN: u64 = 1_798_165_187_073;
 const RECOUNTED: u64 = 27_000_360;
 /// A claimant waited for ever for rows that its follower had rebuilt from projections.
 const REBUILT_TAIL: u64 = 28_000_552;
+/// An owner that had been replaced answered a page with less than the session had seen.
+const STALE_OWNER: u64 = 31_002_087;
 
 fn run_of(scenario: &Scenario, seed: u64) -> Outcome {
     run(scenario, &RunOptions { seed, ..RunOptions::default() }).unwrap()
@@ -238,7 +240,7 @@ fn the_same_drawn_seeds_as_ever_hold() {
 fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
     let two_edges = |seed| draw::draw(&Arc::new(with_edges(&draw::world_of(seed), 2)), seed);
     TWO_HUBS.iter().for_each(|seed| holds(&run_of(&two_edges(*seed), *seed)));
-    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL] {
+    for seed in [OVERTAKEN, RECOUNTED, REBUILT_TAIL, STALE_OWNER] {
         holds(&run_of(&draw::of_seed(seed), seed));
     }
     explored_hold(RELAYED, None, two_edges);
