@@ -136,8 +136,6 @@ async fn people_are_found_by_the_beginning_of_their_name_where_the_tenant_allows
         })
         .await;
     };
-    assert_eq!(http::get(&far, "/v1/users/me", &ann).await.status, 200);
-    find("an", true).await;
     call_me("Zora Ström").await;
     find("zora%20s", true).await;
     find("ANN", true).await;

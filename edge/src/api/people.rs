@@ -11,14 +11,13 @@ use conversation::people;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
 use serde::Deserialize;
-use wire::change::Since;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,
     UserPayload, UsersResponse,
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
 use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_FOUND, USERS_PER_REQUEST};
-use wire::person::{ProfileChange, folded};
+use wire::person::folded;
 use wire::{ConversationId, ErrorCode, UserId};
 
 use super::extract::{InPath, InPaths, Json, User, With, user_id};
@@ -60,21 +59,12 @@ fn as_me(user: &UserId, person: &PersonView) -> Result<Out<MePayload>, Refused> 
     MePayload::of(user, person).map(Out).ok_or_else(|| internal().into())
 }
 
-/// `GET /v1/users/me`. The first one lists the user in the directory, as any `PATCH` does.
+/// `GET /v1/users/me`
 pub(crate) async fn me(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
 ) -> Result<Out<MePayload>, Refused> {
-    let person = person(&shared, &actor, actor.user.clone()).await?;
-    let is_new = person.private.as_ref().is_some_and(|private| private.since == Since::default());
-    if is_new && has_directory(&shared, &actor) {
-        let (own, nothing) = (own_stream(&shared, &actor)?, ProfileChange::default());
-        let listed = shared.route.command(own, actor.clone(), UserCommand::ChangeProfile(nothing));
-        if let Err(refusal) = listed.await {
-            tracing::debug!(code = %refusal.code, "the user is not listed, their next request retries");
-        }
-    }
-    as_me(&actor.user, &person)
+    as_me(&actor.user, &*person(&shared, &actor, actor.user.clone()).await?)
 }
 
 /// `PATCH /v1/users/me`
@@ -146,13 +136,9 @@ pub(crate) async fn users(
     Ok(Out(UsersResponse { users: users.into_iter().flatten().collect() }))
 }
 
-fn has_directory(shared: &Shared, actor: &Actor) -> bool {
-    shared.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory)
-}
-
 /// The people of the tenant whose name or id begins so.
 async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<UserId>, Refused> {
-    if !has_directory(shared, actor) {
+    if !shared.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
         return Err(Refused::new(ErrorCode::Forbidden, "the directory of your tenant is off"));
     }
     if begins.len() > DISPLAY_NAME_BYTES {
