@@ -58,7 +58,8 @@ test("a broken upload holds up no other message, and resumes at its missing part
     XMLHttpRequest.prototype.send = function (body: Blob) {
       if (sizes.push(body.size) !== 2) return send.call(this, body);
       const cut = () => {
-        send.call(this, body);
+        // Only half: the browser's network process may deliver a body before it hears of the abort.
+        send.call(this, body.slice(0, body.size / 2));
         this.abort();
       };
       Object.assign(window, { cut });
