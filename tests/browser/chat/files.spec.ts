@@ -72,7 +72,8 @@ test("a broken upload holds up no other message, and resumes at its missing part
   await page.locator("input[type=file]").setInputFiles(path);
   await tab.say("The crate");
   await tab.say("Meanwhile");
-  await page.waitForFunction("'cut' in window");
+  // `waitForFunction` would evaluate a string inside the page, which its CSP forbids.
+  await expect.poll(() => page.evaluate(() => "cut" in window)).toBe(true);
   await expect(page.getByRole("progressbar")).toHaveJSProperty("value", part);
   await page.evaluate("cut()");
   await expect(page.getByRole("alert")).toHaveText("The upload broke off.");
