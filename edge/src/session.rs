@@ -2,7 +2,7 @@
 //! [route](crate::route) with what the client asks, and from the [delivery](crate::delivery) with
 //! what it gets.
 //!
-//! A session is one task. It is small while idle: a parser, a 128-byte buffer, a handle; what a
+//! A session is one task. It is small while idle: a parser, a 512-byte buffer, a handle; what a
 //! start, a catch-up or a close needs is allocated for that time only. It never waits for a home:
 //! answers come back through its outbox. It must never drop a message: what the outbox cannot take
 //! becomes a mark from which the [backfill](crate::backfill) goes on.

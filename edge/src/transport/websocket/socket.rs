@@ -21,7 +21,7 @@ use super::framing;
 use crate::session::outbox::Close;
 
 /// The read buffer is zeroed before every read, and kept while idle: small is fast and cheap here.
-const READ_BUFFER_BYTES: usize = 128;
+const READ_BUFFER_BYTES: usize = 512;
 /// One system call reads so much, onto the stack.
 const READ_BYTES: usize = 16 * 1024;
 /// Pongs that may wait. Beyond it the socket is not read.
