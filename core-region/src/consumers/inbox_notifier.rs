@@ -46,7 +46,6 @@ type Note = (ConversationId, Actor, MeshCommand);
 pub struct InboxNotifier {
     facts: LruCache<ConversationId, Facts>,
     outstanding: Arc<Semaphore>,
-    pace: Arc<Pace>,
     paced: PacedFrames,
     activity: ActivityNotes,
 }
@@ -56,7 +55,6 @@ impl InboxNotifier {
     pub fn of_core() -> impl Fn() -> Self + Send + Sync {
         let pace = Arc::<Pace>::default();
         move || Self {
-            pace: pace.clone(),
             paced: PacedFrames::new(pace.clone()),
             facts: LruCache::new(FACTS_MAX),
             outstanding: Arc::new(Semaphore::new(OUTSTANDING_MAX)),
@@ -87,9 +85,7 @@ impl Consumer for InboxNotifier {
         frame: Arc<LogFrame>,
         context: &ConsumerContext,
     ) -> Result<Done, ConsumerError> {
-        if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
-            self.pace.note_message();
-        }
+        self.paced.note_messages(&frame);
         let (mut at_once, mut paced) = (Vec::new(), Vec::new());
         for change in &frame.changes {
             let notes = self.commands_for(change, frame.slot, context).await?;

@@ -13,6 +13,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 use wire::ConversationId;
+use wire::change::Event;
 
 use super::pace::Pace;
 use super::{Note, ask};
@@ -85,6 +86,13 @@ impl PacedFrames {
             drop(unsent);
             answers.collect::<()>().await;
             drop(room);
+        }
+    }
+
+    /// Tells the pace when a frame has messages.
+    pub(super) fn note_messages(&self, frame: &LogFrame) {
+        if frame.changes.iter().any(|change| matches!(change.event, Event::Message(_))) {
+            self.pace.note_message();
         }
     }
 
