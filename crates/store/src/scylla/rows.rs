@@ -248,8 +248,6 @@ impl Rows for Handle {
         Ok(found.into_iter().map(|(_, value)| value.into()).collect())
     }
 
-    /// In the order of tokens, which is that of no key. (Of two with one token, once in 2^64, one
-    /// may be passed over.)
     async fn keys(
         &self,
         kind: Kind,
@@ -269,6 +267,8 @@ impl Rows for Handle {
         Ok(keys)
     }
 
+    /// In the order of tokens, which is that of no key. (Of two with one token, once in 2^64, one
+    /// may be passed over.)
     async fn scan(
         &self,
         shard: ShardId,
