@@ -18,6 +18,8 @@ use crate::losses::Survivors;
 
 /// A fault lasts until each group has so many more messages, sent and acknowledged under it.
 const ACKED_UNDER_A_FAULT: usize = 150;
+/// By then a region has followed what it missed, also on a busy machine.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
 fn ids<'a>(nodes: impl IntoIterator<Item = &'a Node>) -> Vec<String> {
     nodes.into_iter().map(Node::id).collect()
@@ -236,10 +238,17 @@ async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region
     let order = async |to: &str| {
         deployment.order(core, &["conversation", "move", &moving, "--to", to]).await
     };
+    let lags = |told: &Value| told.as_str().is_some_and(|why| why.contains("not every region"));
     let moves = async |to: &str| {
         let since = Instant::now();
-        let (told, is_done) = order(to).await;
-        assert!(is_done && told["region"] == to, "{told}");
+        // Earlier stories leave followers behind. The refusal then says to wait.
+        let told = eventually_within(CATCH_UP_TIMEOUT, "every region follows", || async {
+            let (told, is_done) = order(to).await;
+            assert!(is_done || lags(&told), "{told}");
+            is_done.then_some(told)
+        })
+        .await;
+        assert_eq!(told["region"], to, "{told}");
         let took = since.elapsed();
         until_all_acked(&load, Instant::now()).await;
         println!(
@@ -253,15 +262,14 @@ async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region
     deployment.cluster.nodes[0].kill();
     let killed = Instant::now();
     let (told, is_done) = order(REGIONS[1]).await;
-    let why = told.as_str().unwrap_or_default();
-    assert!(!is_done && why.contains("not every region"), "{told}");
-    println!("refused after {:.2?}: {why}", killed.elapsed());
+    assert!(!is_done && lags(&told), "{told}");
+    println!("refused after {:.2?}: {told}", killed.elapsed());
     // People write on at its home, although the region of its birth is lost.
     load.until_acked(1, Instant::now()).await;
     deployment.mend().await;
     let mended = Instant::now();
     let accepted = || async { order(REGIONS[0]).await.1.then_some(()) };
-    eventually_within(Duration::from_secs(180), "the region follows again", accepted).await;
+    eventually_within(CATCH_UP_TIMEOUT, "the region follows again", accepted).await;
     println!("moved back {:.2?} after all was whole, mostly catching up", mended.elapsed());
     until_all_acked(&load, Instant::now()).await;
     load.end().await.must_be_clean();
