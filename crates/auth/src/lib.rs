@@ -13,6 +13,7 @@
 //! | [`discovery`] | where providers publish them, and when they are fetched |
 //! | [`mapping`] | which tenant and user the claims of a provider mean |
 //! | [`verifier`] | whether a token is valid, and for whom |
+//! | `signatures` | the signatures that need not be checked again |
 //! | [`resume`] | the tickets by which a session goes on at another edge |
 //! | [`error`] | why it is refused, and with which stable code |
 //!
@@ -32,6 +33,7 @@ pub mod keys;
 pub mod mapping;
 pub mod private;
 pub mod resume;
+mod signatures;
 pub mod verifier;
 
 pub use error::{AuthError, KeyError};

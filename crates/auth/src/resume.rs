@@ -9,7 +9,8 @@ use serde::{Deserialize, Serialize};
 use wire::{NodeId, TenantId, UserId};
 
 use crate::error::AuthError;
-use crate::verifier::{Verifier, signature_only};
+use crate::signatures::signature_only;
+use crate::verifier::Verifier;
 use crate::{MESH_ISSUER, RESUME_TTL_S, SKEW_S, TOKEN_BYTES};
 
 /// `typ` of resume tickets.

@@ -10,8 +10,7 @@ use std::sync::LazyLock;
 
 use data_encoding::HEXLOWER;
 use jsonwebtoken::dangerous::insecure_decode;
-use jsonwebtoken::{Algorithm, Header, TokenData, Validation};
-use serde::de::IgnoredAny;
+use jsonwebtoken::{Header, TokenData};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use sha2::{Digest, Sha256};
@@ -22,6 +21,7 @@ use crate::error::{AuthError, KeyError};
 use crate::jwks::{Fingerprint, Jwks};
 use crate::keys::{PublicKey, StreamKey};
 use crate::mapping::{self, ClaimMapping};
+use crate::signatures::Signatures;
 use crate::{BOT_ISSUER, DEV_ISSUER, MESH_ISSUER, SKEW_S, STREAM_TTL_MAX_S, TOKEN_BYTES};
 
 /// `typ` and `aud` of stream tokens.
@@ -139,6 +139,7 @@ pub struct Verifier {
     stream: StreamKey,
     stream_keys: Jwks,
     trusted: HashSet<SignedBy>,
+    signatures: Signatures,
 }
 
 /// Who must have signed a token, and how its claims are read.
@@ -185,6 +186,7 @@ impl Verifier {
             issuers,
             fetched: HashMap::new(),
             trusted: HashSet::new(),
+            signatures: Signatures::default(),
             dev: options.dev.map(Jwks::single),
             stream_keys: Jwks::single(options.stream.public_key()),
             stream: options.stream,
@@ -278,8 +280,7 @@ impl Verifier {
         if header.alg != key.algorithm {
             return Err(AuthError::Algorithm);
         }
-        jsonwebtoken::decode::<IgnoredAny>(token, &key.key, &signature_only(key.algorithm))
-            .map_err(refusal)?;
+        self.signatures.check(token, key).map_err(refusal)?;
         // RFC 9068.
         let says_access = header.typ.is_some_and(|it| it.to_ascii_lowercase().ends_with("at+jwt"));
         if !says_access && !signer.mapping.is_access_token(&claims) {
@@ -447,17 +448,6 @@ fn kind(header: &Header) -> Result<TokenKind, AuthError> {
         }
         Some(_) => Err(AuthError::Type),
     }
-}
-
-/// `jsonwebtoken` checks the signature with the pinned algorithm and nothing else, because it reads
-/// a clock of its own.
-pub(crate) fn signature_only(algorithm: Algorithm) -> Validation {
-    let mut validation = Validation::new(algorithm);
-    validation.required_spec_claims.clear();
-    validation.validate_exp = false;
-    validation.validate_nbf = false;
-    validation.validate_aud = false;
-    validation
 }
 
 fn refusal(error: jsonwebtoken::errors::Error) -> AuthError {

@@ -11,6 +11,7 @@ use std::time::Duration;
 use axum::Router;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::time::Instant;
 
 use super::addresses::{Counted, Stranger, TooMany};
 use super::client::Client;
@@ -26,10 +27,13 @@ use crate::shared::Shared;
 pub(super) const HEAD_BYTES_MAX: usize = 24 * 1024;
 /// Pause when the process has no descriptors left.
 const PAUSE: Duration = Duration::from_millis(50);
+/// However busy the edge is, it accepts one connection in so long.
+const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
 
 /// Accepts until the edge stops.
 pub(crate) async fn accept(shared: Arc<Shared>, mut listener: net::Listener, router: Router) {
     let connections = Connections::new(shared.limits.http_connections);
+    let mut overdue = 0;
     loop {
         let (stream, from) = match listener.accept().await {
             Ok(accepted) => accepted,
@@ -51,7 +55,16 @@ pub(crate) async fn accept(shared: Arc<Shared>, mut listener: net::Listener, rou
         let came = Came { stream, from: from.ip(), proxy, admission };
         let served = serve(shared.clone(), router.clone(), connection, came);
         shared.tasks.spawn_until_stop("connection", served);
+        overdue = if overdue == 0 { give_way().await } else { overdue - 1 };
     }
+}
+
+/// Lets sessions go first, so that a burst of connections does not stand before them in one piece.
+/// Returns how many connections may follow at once, to make up for the wait.
+async fn give_way() -> u128 {
+    let began = Instant::now();
+    tokio::task::yield_now().await;
+    began.elapsed().as_micros() / ACCEPT_INTERVAL_MAX.as_micros()
 }
 
 /// A connection that was accepted.
