@@ -40,7 +40,7 @@ use pool::{Pool, Refused, Scope};
 
 /// How often nodes that are known but not members are asked to let us in.
 const ANNOUNCE_INTERVAL: Duration = Duration::from_secs(1);
-/// How often it is looked who is not heard any more.
+/// How often it is looked who is not heard any more, beside each change of a link.
 const SUSPECT_INTERVAL: Duration = Duration::from_millis(200);
 
 /// The gossip of one node.
@@ -74,6 +74,7 @@ impl Gossip {
     /// Runs until the node stops.
     pub(crate) async fn run(mut self, mut events: mpsc::Receiver<Event>) {
         let mut draining = self.ctx.draining.subscribe();
+        let mut links = self.ctx.peers.changes();
         let mut announce = tokio::time::interval(ANNOUNCE_INTERVAL);
         let mut look = tokio::time::interval(SUSPECT_INTERVAL);
         announce.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -97,6 +98,7 @@ impl Gossip {
                 }
                 _ = announce.tick() => self.announce(),
                 _ = look.tick() => self.suspect(),
+                Ok(()) = links.changed() => self.suspect(),
                 changed = draining.changed() => {
                     if changed.is_err() {
                         return;
@@ -161,14 +163,14 @@ impl Gossip {
         self.post();
     }
 
-    /// Suspects nodes that nobody hears, and gives them up after the time of a suspicion.
+    /// Suspects nodes that nobody hears.
     fn suspect(&mut self) {
-        let (now, unheard) = (Instant::now(), self.ctx.peers.unheard());
+        let (until, unheard) =
+            (Instant::now() + self.ctx.timings.unheard, self.ctx.peers.unheard());
         let admission = self.ctx.admission();
         for pool in &mut self.pools {
             pool.strike(|member| !admission.names(&member.node));
-            unheard.iter().for_each(|(node, incarnation)| pool.suspect(node, *incarnation, now));
-            pool.give_up(now);
+            unheard.iter().for_each(|(node, incarnation)| pool.suspect(node, *incarnation, until));
         }
     }
 

@@ -107,8 +107,9 @@ impl Link {
         self.heard_lately.load(Ordering::Acquire) && self.connection.close_reason().is_none()
     }
 
-    pub(crate) fn set_heard_lately(&self, heard_lately: bool) {
-        self.heard_lately.store(heard_lately, Ordering::Release);
+    /// Returns what it was before.
+    pub(crate) fn set_heard_lately(&self, heard_lately: bool) -> bool {
+        self.heard_lately.swap(heard_lately, Ordering::AcqRel)
     }
 
     /// The smoothed round trip.

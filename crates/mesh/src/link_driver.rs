@@ -131,7 +131,11 @@ async fn notice(ctx: &NodeContext, link: &Link, receiver: &mut Receiver) -> bool
 }
 
 fn check_health(ctx: &NodeContext, link: &Link, silence: Duration) {
-    link.set_heard_lately(silence < 2 * ctx.timings.keep_alive);
+    // One check early: so the others' reports are there when a node finds its own link silent.
+    let is_heard = silence + HEALTH_CHECK_INTERVAL < ctx.timings.link_silent;
+    if link.set_heard_lately(is_heard) != is_heard {
+        ctx.peers.notify_change();
+    }
     let healthy = silence < ctx.timings.link_silent;
     if link.set_healthy(healthy) != healthy {
         tracing::info!(node = %ctx.node, peer = %link.peer, healthy, "link");

@@ -78,14 +78,16 @@ pub struct Timings {
     /// at most two periods until somebody probes it, one until the probe has failed, then the
     /// suspicion.
     pub region: PoolTimings,
-    /// Gossip among all nodes, between regions up to 350 ms apart. With the default a dead node is
-    /// down after about 4 s.
+    /// Gossip among all nodes, between regions up to 350 ms apart. With the default a probe finds
+    /// a dead node after about 4 s; mostly its silent links tell earlier.
     pub wide: PoolTimings,
     /// A silent link sends this often, so that both ends hear something.
     pub keep_alive: Duration,
     /// A link that was silent for so long is not healthy: new channels go another way if there is
-    /// one. At least three times `keep_alive`.
+    /// one. More than twice `keep_alive`.
     pub link_silent: Duration,
+    /// A node whose links are all silent has this long to object. More than the longest round trip.
+    pub unheard: Duration,
     /// A link that was silent for so long is lost, and the channels on it are broken.
     pub link_idle: Duration,
     /// A dial that took so long has failed.
@@ -128,7 +130,8 @@ impl Default for Timings {
                 gossip: ms(150),
             },
             keep_alive: ms(400),
-            link_silent: ms(1250),
+            link_silent: ms(950),
+            unheard: ms(500),
             link_idle: ms(3000),
             dial: ms(3000),
             redial_min: ms(100),

@@ -238,9 +238,10 @@ impl PeerTable {
         gone
     }
 
-    /// Our healthy links and their round trips in microseconds, for `to`.
+    /// Our links that were heard lately, and their round trips in microseconds, for `to`.
     pub(crate) fn report(&self, to: &NodeId) -> Vec<(NodeId, u32)> {
-        let links = self.links().into_iter().filter(|link| link.peer != *to && link.is_healthy());
+        let links =
+            self.links().into_iter().filter(|link| link.peer != *to && link.is_heard_lately());
         let report = links.map(|link| {
             (link.peer.clone(), u32::try_from(link.rtt().as_micros()).unwrap_or(u32::MAX))
         });

@@ -67,7 +67,6 @@ pub(super) struct Pool {
     scope: Scope,
     foca: Foca<Member, PostcardCodec, Pcg64Mcg, NoCustomBroadcast>,
     effects: Effects,
-    suspicion: Duration,
     suspected: Vec<Suspicion>,
     /// When this node last said anew that it lives.
     renewed: Option<Instant>,
@@ -97,14 +96,7 @@ impl Pool {
     pub(super) fn new(scope: Scope, me: Member, timings: &PoolTimings, seed: u64) -> Self {
         let foca = Foca::new(me, config(timings), Pcg64Mcg::seed_from_u64(seed), PostcardCodec);
         let effects = Effects { tag: scope.tag(), changed: true, ..Effects::default() };
-        Self {
-            scope,
-            foca,
-            effects,
-            suspicion: timings.suspicion,
-            suspected: Vec::new(),
-            renewed: None,
-        }
+        Self { scope, foca, effects, suspected: Vec::new(), renewed: None }
     }
 
     pub(super) fn tag(&self) -> u8 {
@@ -205,8 +197,9 @@ impl Pool {
         }
     }
 
-    /// Nobody hears this incarnation of a node: suspects it, as a failed probe would.
-    pub(super) fn suspect(&mut self, node: &NodeId, incarnation: u64, now: Instant) {
+    /// Nobody hears this incarnation of a node: suspects it, as a failed probe would. It may object
+    /// until then.
+    pub(super) fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
         let lives = |member: &&foca::Member<Member>| {
             member.id().node == *node && member.id().incarnation == incarnation
         };
@@ -216,13 +209,13 @@ impl Pool {
         }
         let (id, incarnation) = (member.id().clone(), member.incarnation());
         let update = foca::Member::new(id.clone(), incarnation, State::Suspect);
-        self.suspected.push(Suspicion { until: now + self.suspicion, member: id, incarnation });
+        self.suspected.push(Suspicion { until, member: id, incarnation });
         let done = self.foca.apply_many(std::iter::once(update), true, &mut self.effects);
         note(done, "suspicion not told");
     }
 
     /// Declares down whom nobody heard for the time of a suspicion, and who has not objected.
-    pub(super) fn give_up(&mut self, now: Instant) {
+    fn give_up(&mut self, now: Instant) {
         let (due, waiting) =
             std::mem::take(&mut self.suspected).into_iter().partition(|one| one.until <= now);
         self.suspected = waiting;
@@ -311,11 +304,13 @@ impl Pool {
 
     /// When the next timer is due.
     pub(super) fn next_timer(&self) -> Option<Instant> {
-        self.effects.timers.peek().map(|Reverse(due)| due.at)
+        let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
+        suspicions.chain(self.effects.timers.peek().map(|Reverse(due)| due.at)).min()
     }
 
     /// Fires what is due.
     pub(super) fn fire(&mut self, now: Instant) {
+        self.give_up(now);
         while self.next_timer().is_some_and(|at| at <= now) {
             let Some(Reverse(due)) = self.effects.timers.pop() else { return };
             let done = self.foca.handle_timer(due.timer, &mut self.effects);
