@@ -8,6 +8,7 @@ use conversation::log::{LogFrame, LogFrameError, LogRow};
 use conversation::shard::{
     Cas, Claimant, Lease, Op, OpResult, Takeover, TakeoverError, Term, Uptime,
 };
+use futures_util::future::join_all;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use store::{CoreKey, Mark, Store, StoreError};
 use wire::{NodeId, ShardId};
@@ -43,6 +44,8 @@ pub(crate) struct Claim {
     shard: ShardId,
     me: NodeId,
     takeover: Takeover,
+    /// What was done ahead, until the takeover asks for it.
+    ahead: Vec<(Op, OpResult)>,
     has_read_marks: bool,
     began: Instant,
     last: Instant,
@@ -64,8 +67,8 @@ impl Claim {
             Some(lease) => Takeover::over(lease, claimant)?,
             None => Takeover::new(claimant),
         };
-        let now = Instant::now();
-        Ok(Self { store, shard, me, takeover, has_read_marks: false, began: now, last: now })
+        let (ahead, now) = (Vec::new(), Instant::now());
+        Ok(Self { store, shard, me, takeover, ahead, has_read_marks: false, began: now, last: now })
     }
 
     /// Does everything before the claim itself: waits until a dead owner can acknowledge no more.
@@ -115,7 +118,7 @@ impl Claim {
             // Rows are still being replicated here.
             tokio::time::sleep(RETRY_BACKOFF).await;
         }
-        let done = match perform(&self.store, self.shard, &self.me, todo).await {
+        let done = match self.result_of(todo).await {
             Ok(done) => done,
             Err(error) => {
                 tracing::debug!(%error, step, "takeover step: outcome unknown, retrying");
@@ -128,6 +131,21 @@ impl Claim {
         metrics::histogram!("hearth_takeover_step_seconds", "step" => step).record(now - self.last);
         self.last = now;
         Ok(())
+    }
+
+    /// Also does what may be done at the same time. If that fails, it is repeated in its turn.
+    async fn result_of(&mut self, todo: Op) -> Result<OpResult, StoreError> {
+        if let Some(at) = self.ahead.iter().position(|(op, _)| *op == todo) {
+            return Ok(self.ahead.swap_remove(at).1);
+        }
+        let perform = |op| perform(&self.store, self.shard, &self.me, op);
+        let mut ahead = self.takeover.ahead();
+        ahead.retain(|op| self.ahead.iter().all(|(done, _)| done != op));
+        let (done, results) =
+            tokio::join!(perform(todo), join_all(ahead.iter().cloned().map(perform)));
+        let results = ahead.into_iter().zip(results);
+        self.ahead.extend(results.filter_map(|(op, result)| Some((op, result.ok()?))));
+        done
     }
 }
 

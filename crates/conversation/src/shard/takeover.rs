@@ -12,7 +12,8 @@
 //!
 //! Between 1 and 2 the lease row is read once more. Only after the claim can no older epoch seal,
 //! so only then are the starts final by which the tail is judged, and only then is it certain which
-//! region is left behind.
+//! region is left behind. Across regions that read, the fence and the read of the marks travel
+//! together: see [`Takeover::ahead`].
 //!
 //! **Single-region durability.** Inside the region of the last sealed term all of this happens at
 //! local quorums. A claimant in another region uses its own region's quorums, which do not meet
@@ -133,6 +134,8 @@ enum Step {
     Confirm {
         observed: Epoch,
         broken: Option<RegionId>,
+        /// The store has said so.
+        is_applied: bool,
     },
     Fence(Claimed),
     Marks(Claimed),
@@ -208,6 +211,22 @@ impl Takeover {
         })
     }
 
+    /// What may be done at the same time as [`Takeover::next`]. A driver that does so keeps each
+    /// result until `next` asks for that very operation.
+    ///
+    /// The fence and the marks need only that the claim is applied. Marks that are older than the
+    /// fence make the tail longer, never shorter. A single-region claimant learns only from the
+    /// lease row which marks count, and whether it must wait first.
+    #[must_use]
+    pub fn ahead(&self) -> Vec<Op> {
+        match (&self.step, self.claimant.durability) {
+            (Step::Confirm { observed, is_applied: true, .. }, Durability::MultiRegion) => {
+                vec![Op::WriteFence { epoch: observed.next() }, Op::ReadMarks { across: false }]
+            }
+            _ => Vec::new(),
+        }
+    }
+
     /// The epoch of the claim, once it is confirmed.
     #[must_use]
     pub fn epoch(&self) -> Option<Epoch> {
@@ -262,7 +281,8 @@ impl Takeover {
             }
             // The same after the claim: a live holder may have claimed the shard over ours.
             (Step::Break { then: Broken::Fence(claimed), .. }, OpResult::Cas(Cas::Refused)) => {
-                Step::Confirm { observed: Epoch(claimed.lease.epoch.0 - 1), broken: None }
+                let observed = Epoch(claimed.lease.epoch.0 - 1);
+                Step::Confirm { observed, broken: None, is_applied: false }
             }
             (Step::Break { mut lease_revoker, then }, done) => {
                 lease_revoker.on(done)?;
@@ -273,10 +293,10 @@ impl Takeover {
                 }
             }
             // A refusal is looked at, too: our own earlier attempt may have caused it.
-            (Step::Claim { observed, broken }, OpResult::Cas(_) | OpResult::Unknown) => {
-                Step::Confirm { observed, broken }
+            (Step::Claim { observed, broken }, done @ (OpResult::Cas(_) | OpResult::Unknown)) => {
+                Step::Confirm { observed, broken, is_applied: done == OpResult::Cas(Cas::Applied) }
             }
-            (Step::Confirm { observed, broken }, OpResult::Lease(lease)) => {
+            (Step::Confirm { observed, broken, .. }, OpResult::Lease(lease)) => {
                 self.confirm(observed, broken, lease)?
             }
             (Step::Fence(claimed), OpResult::Fenced) => Step::Marks(claimed),

@@ -135,6 +135,8 @@ enum Actor {
         machine: Box<Takeover>,
         /// What the replicas asked so far have of the tail.
         tail: Rows,
+        /// The checkpoint as it was when the marks might first be read.
+        checkpoint_ahead: Option<Position>,
         /// Mutants only: the tail read too early, the starts read too early.
         early_tail: Option<Rows>,
         early_starts: Option<Starts>,
@@ -232,6 +234,7 @@ impl Model for World {
         let claimant = |index: usize| Actor::Claimant {
             machine: Box::new(Takeover::new(self.claimant(index))),
             tail: 0,
+            checkpoint_ahead: None,
             early_tail: None,
             early_starts: None,
         };

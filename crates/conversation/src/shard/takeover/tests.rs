@@ -81,6 +81,23 @@ fn at_seal(rows: Vec<LogRow>) -> Takeover {
 }
 
 #[test]
+fn fence_and_marks_go_ahead_only_of_a_multi_region_claim_that_is_known_to_be_applied() {
+    let ahead = |durability, outcome| {
+        let mut takeover = Takeover::over(&lease(), Claimant { durability, ..me() }).unwrap();
+        assert_eq!(takeover.ahead(), []);
+        takeover.on(outcome).unwrap();
+        takeover.ahead()
+    };
+    assert_eq!(
+        ahead(Durability::MultiRegion, OpResult::Cas(Cas::Applied)),
+        [Op::WriteFence { epoch: Epoch(3) }, Op::ReadMarks { across: false }]
+    );
+    assert_eq!(ahead(Durability::MultiRegion, OpResult::Cas(Cas::Refused)), []);
+    assert_eq!(ahead(Durability::MultiRegion, OpResult::Unknown), []);
+    assert_eq!(ahead(Durability::Region, OpResult::Cas(Cas::Applied)), []);
+}
+
+#[test]
 fn a_takeover_goes_through_its_steps_in_order() {
     let mut takeover = at_tail(Some(at(2, 1)), Some(at(2, 3)));
     assert_eq!(takeover.next(), Some(Op::ReadTail { from: Slot(1), limit: TAIL_PAGE_ROWS }));

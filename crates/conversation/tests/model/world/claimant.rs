@@ -72,14 +72,7 @@ impl World {
                 });
             }
             Op::WriteFence { epoch } => self.write_fence(state, actor, epoch, found),
-            Op::ReadMarks { .. } => {
-                let marks =
-                    OpResult::Marks { checkpoint: state.checkpoint, committed: state.checkpoint };
-                found.push(Step {
-                    action: Action::ReadMarks(actor),
-                    to: self.tell(state.clone(), actor, marks),
-                });
-            }
+            Op::ReadMarks { .. } => self.read_marks(state, actor, found),
             Op::ReadTail { from, .. } => self.read_tail(state, actor, from, found),
             Op::Rewrite { rows } => {
                 if self.mutant == Some(Mutant::NoRewrite) {
@@ -142,6 +135,17 @@ impl World {
         }
     }
 
+    /// They are read now, or were read ahead.
+    fn read_marks(&self, state: &State, actor: usize, found: &mut Steps) {
+        let mut to = state.clone();
+        let Actor::Claimant { checkpoint_ahead, .. } = &mut to.actors[actor] else { return };
+        for mark in [checkpoint_ahead.take(), state.checkpoint] {
+            let marks = OpResult::Marks { checkpoint: mark, committed: mark };
+            let to = self.tell(to.clone(), actor, marks);
+            found.push(Step { action: Action::ReadMarks(actor), to });
+        }
+    }
+
     /// Asks one replica for the tail; with the second, the read is complete.
     fn read_tail(&self, state: &State, actor: usize, from: Slot, found: &mut Steps) {
         if let Actor::Claimant { machine, early_tail: Some(early), .. } = &state.actors[actor]
@@ -196,7 +200,8 @@ impl World {
         actor: usize,
         done: OpResult,
     ) -> Result<State, String> {
-        let Actor::Claimant { machine, early_tail, .. } = &mut to.actors[actor] else {
+        let Actor::Claimant { machine, early_tail, checkpoint_ahead, .. } = &mut to.actors[actor]
+        else {
             return Ok(to);
         };
         match machine.on(done) {
@@ -206,6 +211,14 @@ impl World {
                 return Ok(to);
             }
             Err(lost) => return Err(lost.to_string()),
+        }
+        for op in machine.ahead() {
+            match op {
+                Op::WriteFence { .. } if self.mutant == Some(Mutant::TailReadBeforeFence) => {}
+                Op::WriteFence { epoch } => to.fences |= u8::from(self.fence_counts()) << epoch.0,
+                Op::ReadMarks { .. } => *checkpoint_ahead = to.checkpoint,
+                other => return Err(format!("the model does not know {other:?} ahead")),
+            }
         }
         match machine.next() {
             Some(Op::WriteFence { epoch })
