@@ -140,6 +140,7 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
         ("idle --receivers 10 --conversations 1 --tls", "sessions", "control_user_kib"),
         ("storm --receivers 40", "resumed_ms", "control_back_ms"),
         ("presence --seconds 0.5 --rate 20", "p50_ms", "control_p50_ms"),
+        ("history --seconds 0.1 --messages 500", "p50_ms", "control_p50_ms"),
     ] {
         let output = alone(dir.path(), &format!("{line} --world one-region")).output().unwrap();
         assert!(output.status.success(), "{line}: {}", String::from_utf8_lossy(&output.stderr));
@@ -155,6 +156,20 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
         }
         assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0, "{line} leaves files");
     }
+}
+
+#[test]
+fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = alone(dir.path(), "controls --seconds 0.1").output().unwrap();
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let result = result(&output.stdout);
+    let measured = rows(&result).iter().filter(|row| figure(row, "n") > 0.0);
+    assert_eq!(
+        measured.map(|row| row["what"].clone()).collect::<Vec<_>>(),
+        ["TCP echo", "TLS echo", "QUIC echo", "fdatasync", "two quorum statements"]
+    );
+    assert_eq!(std::fs::read_dir(dir.path()).unwrap().count(), 0);
 }
 
 #[test]

@@ -6,7 +6,8 @@
 //! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
 //! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
 //! | [`control`], [`path`] | the controls: a bare server, and the round trips of the way |
-//! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`] | the benchmarks |
+//! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
+//! | [`controls`] | the parts of the way alone, without a mesh |
 //! | [`crowd`] | the many sessions of `idle` and `storm` |
 //! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
 //! | [`doubts`] | when a run is not to be trusted |
@@ -14,10 +15,12 @@
 
 mod admin;
 mod control;
+mod controls;
 mod crowd;
 mod doubts;
 mod failover;
 mod fanout;
+mod history;
 mod idle;
 mod latency;
 mod load;
@@ -37,10 +40,11 @@ mod usage;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use tokio::runtime::Handle;
 use tokio_util::sync::CancellationToken;
 
 pub(crate) use self::options::Options;
-use self::options::{Bench, Command, Common};
+use self::options::{Bench, Command, Common, Controls, Output};
 use self::progress::Progress;
 use self::report::Report;
 use self::target::Source;
@@ -72,27 +76,54 @@ impl Run<'_> {
 /// When the mesh cannot be reached or refuses the set-up, or the report cannot be written. A run
 /// that is not to be trusted is no error: its report says so.
 pub(crate) fn run(options: Options) -> anyhow::Result<()> {
-    let bench = match options.command {
-        Command::Control(options) => return control::server::run(&options),
-        Command::Bench(bench) => bench,
-    };
     // One thread, so that the generator takes one core at most and its saturation is one number.
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-    let outcome = runtime.block_on(Box::pin(measure_and_report(&bench)));
-    runtime.shutdown_background();
-    outcome
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match options.command {
+        Command::BareServer(options) => control::server::run(&options),
+        Command::Controls(options) => {
+            let mut far = tokio::runtime::Builder::new_multi_thread();
+            let far = far.worker_threads(1).enable_all().build()?;
+            runtime()?.block_on(Box::pin(measure_controls(&options, far.handle())))
+        }
+        Command::Bench(bench) => {
+            let runtime = runtime()?;
+            let outcome = runtime.block_on(Box::pin(measure_and_report(&bench)));
+            runtime.shutdown_background();
+            outcome
+        }
+    }
 }
 
-async fn measure_and_report(bench: &Bench) -> anyhow::Result<()> {
-    let common = bench.common();
-    if let Some(file) = &common.report {
-        // Found out now, and not after the minutes of the run.
+/// Finds out before the minutes of a run whether its report can be written, and listens for Ctrl-C.
+fn prepare(output: &Output) -> anyhow::Result<Interrupts> {
+    if let Some(file) = &output.report {
         let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
         tempfile::tempfile_in(folder.unwrap_or(".".as_ref()))
             .with_context(|| format!("cannot write {}", file.display()))?;
     }
-    let signals = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
-    let mut interrupts = Interrupts::listen(&signals)?;
+    Ok(Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup])?)
+}
+
+async fn measure_controls(options: &Controls, far: &Handle) -> anyhow::Result<()> {
+    let mut interrupts = prepare(&options.output)?;
+    let (mut report, progress) = (Report::new("controls"), Progress::new());
+    let duration = Duration::from_secs_f64(options.seconds);
+    let outcome = tokio::select! {
+        outcome = controls::run(far, duration, &progress, &mut report) => outcome,
+        signal = interrupts.next() => Err(signal.into()),
+    };
+    progress.finish();
+    report.doubt(outcome.as_ref().err().map(unfinished));
+    write(&options.output, &report).and(outcome)
+}
+
+fn unfinished(error: &anyhow::Error) -> String {
+    format!("the run did not finish: {error:#}")
+}
+
+async fn measure_and_report(bench: &Bench) -> anyhow::Result<()> {
+    let common = bench.common();
+    let mut interrupts = prepare(&common.output)?;
     let run = Run { common, progress: Progress::new(), stop: CancellationToken::new() };
     let mut report = Report::new(bench.name());
     let mut outage = None;
@@ -119,10 +150,10 @@ async fn measure_and_report(bench: &Bench) -> anyhow::Result<()> {
         if report.is_empty() && !error.is::<Interrupted>() {
             return outcome;
         }
-        report.doubt(Some(format!("the run did not finish: {error:#}")));
+        report.doubt(Some(unfinished(error)));
     }
     report.doubt(doubts::of_memory(usage::machine_memory()));
-    write(common, &report)?;
+    write(&common.output, &report)?;
     outcome.and(restored)
 }
 
@@ -148,6 +179,7 @@ async fn measure(
             Bench::Failover(options) => {
                 failover::run(run, options, &target, report, outage).await?
             }
+            Bench::History(options) => history::run(run, options, &target, report).await?,
         }
         if let Some((now, before)) = Ticks::now(target.pid()).zip(before) {
             report.other_programs(now.foreign_share(before));
@@ -156,13 +188,13 @@ async fn measure(
     Ok(())
 }
 
-fn write(common: &Common, report: &Report) -> anyhow::Result<()> {
-    if common.json {
+fn write(output: &Output, report: &Report) -> anyhow::Result<()> {
+    if output.json {
         out::json(report)?;
     } else {
         out::line(report.text())?;
     }
-    if let Some(file) = &common.report {
+    if let Some(file) = &output.report {
         std::fs::write(file, report.html()?)
             .with_context(|| format!("cannot write {}", file.display()))?;
         out::note(format_args!("The report is in {}", file.display()));

@@ -24,7 +24,7 @@ impl BareServer {
     pub(super) async fn start(run: &Run<'_>, target: &Target) -> anyhow::Result<Self> {
         let dir = target.local.as_ref().map_or_else(std::env::temp_dir, |local| local.dir.clone());
         let mut command = Child::command(run.common)?;
-        command.args(["bench", "control", "--dir"]).arg(dir);
+        command.args(["bench", "bare-server", "--dir"]).arg(dir);
         command.args(target.tenant().is_tls().then_some("--tls"));
         let (child, line) = Child::start(command).await.context("the control did not start")?;
         let server::Ready { url, certificate } = serde_json::from_str(&line)?;

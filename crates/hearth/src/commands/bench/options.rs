@@ -24,9 +24,12 @@ pub(crate) struct Options {
 pub(super) enum Command {
     #[command(flatten)]
     Bench(Box<Bench>),
+    /// What this machine takes without a mesh: echoes over TCP, TLS and QUIC, a sync, a quorum
+    #[command(after_help = "Example:\n  hearth bench controls --report r.html")]
+    Controls(Controls),
     /// The bare server that the benchmarks start as their control
-    #[command(hide = true, after_help = "Example:\n  hearth bench control --dir .")]
-    Control(control::server::Options),
+    #[command(hide = true, after_help = "Example:\n  hearth bench bare-server --dir .")]
+    BareServer(control::server::Options),
 }
 
 #[derive(clap::Subcommand, Debug)]
@@ -61,6 +64,31 @@ pub(super) enum Bench {
     #[command(after_help = "Example:\n  hearth bench failover --wan --report r.html\n\n\
         Defaults: 16 seconds, 100 messages a second. A region of the local mesh is restored afterwards.")]
     Failover(Failover),
+    /// A send and a page in a long conversation, against the same in a short one
+    #[command(
+        after_help = "Example:\n  hearth bench history --world one-region --messages 1000000\n\n\
+        Defaults: 2 seconds of sends at each length, 100 a second; pages for twice as long."
+    )]
+    History(History),
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Output {
+    /// Print the result as one JSON line
+    #[arg(long)]
+    pub(super) json: bool,
+    /// Write the result as one page that needs no network
+    #[arg(long, value_name = "FILE.html")]
+    pub(super) report: Option<PathBuf>,
+}
+
+#[derive(clap::Args, Debug)]
+pub(super) struct Controls {
+    /// How long to measure each
+    #[arg(long, value_name = "S", default_value_t = 1.5, value_parser = within(0.1, 600.0))]
+    pub(super) seconds: f64,
+    #[command(flatten)]
+    pub(super) output: Output,
 }
 
 #[derive(clap::Args, Debug)]
@@ -77,12 +105,8 @@ pub(super) struct Common {
     /// Sessions that listen, spread over the regions
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=200_000))]
     receivers: Option<u32>,
-    /// Print the result as one JSON line
-    #[arg(long)]
-    pub(super) json: bool,
-    /// Write the result as one page that needs no network
-    #[arg(long, value_name = "FILE.html")]
-    pub(super) report: Option<PathBuf>,
+    #[command(flatten)]
+    pub(super) output: Output,
     /// Whether owners read the fence or trust a lease: of a deployment, or of a mesh of its own
     /// [default: read; both for latency]
     #[arg(long, value_parser = ["read", "lease"])]
@@ -187,6 +211,15 @@ pub(super) struct Failover {
     common: Common,
 }
 
+#[derive(clap::Args, Debug)]
+pub(super) struct History {
+    /// The greatest length; a tenth and a hundredth of it are measured first
+    #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u64).range(100..=100_000_000))]
+    pub(super) messages: u64,
+    #[command(flatten)]
+    common: Common,
+}
+
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum How {
     /// Its nodes and its disk die mid-write
@@ -217,6 +250,7 @@ impl Bench {
             Self::Storm(_) => "storm",
             Self::Presence(_) => "presence",
             Self::Failover(_) => "failover",
+            Self::History(_) => "history",
         }
     }
 
@@ -228,7 +262,8 @@ impl Bench {
             | Self::Fanout(Fanout { common, .. })
             | Self::Idle(Crowd { common, .. })
             | Self::Storm(Crowd { common, .. })
-            | Self::Failover(Failover { common, .. }) => common,
+            | Self::Failover(Failover { common, .. })
+            | Self::History(History { common, .. }) => common,
         }
     }
 
@@ -241,6 +276,7 @@ impl Bench {
             Self::Idle(_) | Self::Storm(_) => {
                 Needs { world: "one-region", transports: &[false, true], ..usual }
             }
+            Self::History(_) => Needs { world: "one-region", ..usual },
             Self::Throughput(_) | Self::Fanout(_) | Self::Failover(_) => usual,
         }
     }

@@ -42,11 +42,11 @@ pub(super) struct Report {
 
 impl Report {
     pub(super) fn new(bench: &'static str) -> Self {
-        let (world, rows, why, notes, load, plots, matrices, columns) = Default::default();
+        let (rows, why, notes, load, plots, matrices, columns) = Default::default();
         let environment = machine();
         Self {
             bench,
-            world,
+            world: "no mesh".into(),
             rows,
             trusted: true,
             why,

@@ -109,7 +109,8 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
 }
 
 /// P-256, as the certificate of a local edge.
-fn self_signed() -> anyhow::Result<(Arc<ServerConfig>, String)> {
+/// With its certificate, as PEM.
+pub(crate) fn self_signed() -> anyhow::Result<(Arc<ServerConfig>, String)> {
     let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
     let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
     let config =

@@ -1,0 +1,235 @@
+//! `controls`: what this machine takes for the parts of a message's way, without a mesh. One
+//! operation at a time; the far end of an echo is another thread.
+
+use std::io::Write as _;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::sync::Arc;
+use std::time::{Duration, Instant};
+
+use anyhow::Context as _;
+use mesh::{Mesh, MeshCa, MeshOptions};
+use net::{Net as _, OsNet, Stream};
+use rustls::pki_types::pem::PemObject as _;
+use rustls::pki_types::{CertificateDer, ServerName};
+use rustls::{ClientConfig, RootCertStore};
+use serde_json::json;
+use store::embedded::{Embedded, EmbeddedOptions};
+use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
+use tokio::runtime::Handle;
+use tokio_rustls::{TlsAcceptor, TlsConnector};
+use wire::stream::Purpose;
+use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
+
+use super::control::server::self_signed;
+use super::doubts;
+use super::load::BODY;
+use super::progress::Progress;
+use super::report::{Column, Plot, Report};
+use super::samples::{Samples, ratio, spread};
+
+const ROUNDS: u32 = 3;
+const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+const COLUMNS: &[Column] = &[
+    ("what", "what"),
+    ("ratio_p50", "ratio"),
+    ("over", "over"),
+    ("p50_us", "p50 us"),
+    ("p99_us", "p99 us"),
+    ("n", "n"),
+];
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Part {
+    Tcp,
+    Tls,
+    Quic,
+    Sync,
+    Quorum,
+}
+
+impl Part {
+    /// Each after the one that it is compared with.
+    const ALL: [Self; 5] = [Self::Tcp, Self::Tls, Self::Quic, Self::Sync, Self::Quorum];
+
+    fn name(self) -> &'static str {
+        match self {
+            Self::Tcp => "TCP echo",
+            Self::Tls => "TLS echo",
+            Self::Quic => "QUIC echo",
+            Self::Sync => "fdatasync",
+            Self::Quorum => "two quorum statements",
+        }
+    }
+
+    fn control(self) -> Self {
+        match self {
+            Self::Tcp | Self::Tls | Self::Quic => Self::Tcp,
+            Self::Sync | Self::Quorum => Self::Sync,
+        }
+    }
+
+    async fn measure(self, far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+        match self {
+            Self::Tcp => tcp(far, duration).await,
+            Self::Tls => tls(far, duration).await,
+            Self::Quic => quic(far, duration).await,
+            Self::Sync => sync(duration).await,
+            Self::Quorum => quorum(duration).await,
+        }
+    }
+}
+
+/// `duration`: of each part. `far`: the runtime of the far ends.
+pub(super) async fn run(
+    far: &Handle,
+    duration: Duration,
+    progress: &Progress,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    report.load(json!({"seconds": duration.as_secs_f64(), "bytes": BODY.len()}));
+    report.note("The echoes cross loopback. The statements are an append and a read of the fence, at two of three replicas of the embedded store, under TMPDIR.");
+    let (mut measured, mut noise) = (Vec::<(Part, Samples)>::new(), None::<f64>);
+    for part in Part::ALL {
+        progress.step(part.name());
+        let (mut times, mut rounds) = (Samples::default(), Vec::new());
+        for _ in 0..ROUNDS {
+            let round = part.measure(far, duration / ROUNDS).await.context(part.name())?;
+            rounds.extend(round.p50());
+            times.add(&round);
+        }
+        noise = noise.into_iter().chain(spread(&rounds)).reduce(f64::max);
+        report.doubt(doubts::of_samples(times.len()));
+        let earlier = measured.iter().find(|(earlier, _)| *earlier == part.control());
+        let control = earlier.map_or(&times, |(_, times)| times).p50();
+        let micros = |ms: Option<f64>| ms.map(|ms| ms * 1e3);
+        let row = json!({
+            "what": part.name(), "over": part.control().name(), "n": times.len(),
+            "p50_us": micros(times.p50()), "p99_us": micros(times.p99()),
+            "control_p50_us": micros(control), "ratio_p50": ratio(times.p50(), control),
+        });
+        report.row(COLUMNS, row);
+        measured.push((part, times));
+    }
+    report.control_spread(noise);
+    let curves = measured.iter().map(|(part, times)| (part.name(), times));
+    report.plots.push(Plot::of_percentiles("One operation", curves));
+    Ok(())
+}
+
+/// Times each of as many operations as fit. It yields between them, so that Ctrl-C is heard.
+async fn repeat(
+    duration: Duration,
+    mut operation: impl AsyncFnMut() -> anyhow::Result<()>,
+) -> anyhow::Result<Samples> {
+    let (mut times, began) = (Samples::default(), Instant::now());
+    while began.elapsed() < duration {
+        let asked = Instant::now();
+        operation().await?;
+        times.record(asked.elapsed());
+        tokio::task::yield_now().await;
+    }
+    Ok(times)
+}
+
+async fn tcp(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    let (near, other) = sockets(far).await?;
+    far.spawn(answer(other));
+    ask(near, duration).await
+}
+
+async fn tls(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    let ((near, other), (server, pem)) = (sockets(far).await?, self_signed()?);
+    far.spawn(async move { answer(TlsAcceptor::from(server).accept(other).await?).await });
+    let mut roots = RootCertStore::empty();
+    roots.add(CertificateDer::from_pem_slice(pem.as_bytes())?)?;
+    let client =
+        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_root_certificates(roots)
+            .with_no_client_auth();
+    let name = ServerName::from(LOOPBACK.ip());
+    ask(TlsConnector::from(Arc::new(client)).connect(name, near).await?, duration).await
+}
+
+/// Both ends of a connection. The second belongs to the far runtime.
+async fn sockets(far: &Handle) -> anyhow::Result<(Stream, Stream)> {
+    let mut listener = far.spawn(OsNet.listen(LOOPBACK)).await??;
+    let near = OsNet.connect(listener.local_addr()?).await?;
+    let (other, _) = far.spawn(async move { listener.accept().await }).await??;
+    Ok((near, other))
+}
+
+async fn ask(
+    mut stream: impl AsyncRead + AsyncWrite + Unpin,
+    duration: Duration,
+) -> anyhow::Result<Samples> {
+    let mut echo = [0; BODY.len()];
+    repeat(duration, async || {
+        stream.write_all(BODY.as_bytes()).await?;
+        stream.flush().await?;
+        stream.read_exact(&mut echo).await?;
+        Ok(())
+    })
+    .await
+}
+
+/// Until the other end is gone.
+async fn answer(mut stream: impl AsyncRead + AsyncWrite + Unpin) -> std::io::Result<()> {
+    let mut asked = [0; BODY.len()];
+    loop {
+        stream.read_exact(&mut asked).await?;
+        stream.write_all(&asked).await?;
+        stream.flush().await?;
+    }
+}
+
+/// One stream between two nodes that do nothing else.
+async fn quic(far: &Handle, duration: Duration) -> anyhow::Result<Samples> {
+    let authority = MeshCa::create()?;
+    let start = |name: &str, runtime: &Handle| {
+        let (node, _entered): (NodeId, _) = (name.parse()?, runtime.enter());
+        let identity = authority.issue(&node)?;
+        anyhow::Ok(Mesh::start(MeshOptions::new(node, identity, LOOPBACK, Arc::new(OsNet)))?)
+    };
+    let (near, other) = (start("r1/edge/1", &Handle::current())?, start("r1/core/1", far)?);
+    near.add_peer(other.node(), other.local_addr());
+    let mut channel = near.open(other.node(), Purpose::Control).await?;
+    far.spawn(async move {
+        let (_, _, mut channel) = other.accept().await?;
+        while let Ok(Some(frame)) = channel.recv().await {
+            channel.send(frame).await.ok()?;
+        }
+        Some(())
+    });
+    repeat(duration, async || {
+        channel.send(BODY.into()).await?;
+        channel.recv().await?.map(drop).context("the far end has left")
+    })
+    .await
+}
+
+async fn sync(duration: Duration) -> anyhow::Result<Samples> {
+    let mut file = tempfile::tempfile()?;
+    repeat(duration, async || {
+        Ok(file.write_all(BODY.as_bytes()).and_then(|()| file.sync_data())?)
+    })
+    .await
+}
+
+async fn quorum(duration: Duration) -> anyhow::Result<Samples> {
+    let (dir, zone, ids) = (tempfile::tempdir()?, ZoneId(1), [1, 2, 3].map(RegionId));
+    let regions = ids.map(|id| (id, format!("region-{}", id.0))).into();
+    let options = EmbeddedOptions::new(dir.path(), regions, vec![(zone, ids.into())]);
+    let (embedded, _) = Embedded::open(options)?;
+    let shard = ShardId { zone, home: ids[0], durability: Durability::MultiRegion, n: 0 };
+    let (store, mut slot) = (embedded.store(shard.home), 0);
+    let times = repeat(duration, async || {
+        store.append(shard, Position { epoch: Epoch(1), slot: Slot(slot) }, BODY.into()).await?;
+        slot += 1;
+        Ok(store.fence(shard).await.map(drop)?)
+    })
+    .await;
+    embedded.close();
+    times
+}

@@ -1,0 +1,143 @@
+//! `history`: what a send and a page cost while one conversation grows. The control is a short
+//! conversation of the same user, asked in turns with the long one.
+
+use std::time::{Duration, Instant};
+
+use anyhow::ensure;
+use client::Http;
+use serde_json::json;
+use wire::ConversationId;
+use wire::limits::HISTORY_PAGE_DEFAULT;
+
+use super::load::{Flow, Load, Pace, Sends};
+use super::options::History;
+use super::report::{Column, Plot, Report};
+use super::samples::{Samples, ratio};
+use super::sessions::{Role, Sessions};
+use super::target::{Group, Target};
+use super::{Run, doubts};
+
+/// Each length is ten times the one before.
+const LENGTHS: u32 = 3;
+const RATE: f64 = 100.0;
+const SECONDS: f64 = 2.0;
+/// Half of what an edge takes of a session unanswered.
+const FILL_WINDOW: usize = 32;
+const FILL_STEP: Duration = Duration::from_millis(50);
+/// Below this limit the conversation would take too long to fill.
+const FILL_RATE_MIN: f64 = 2_000.0;
+/// Keeps the pages below a user's pace.
+const PAGE_PAUSE: Duration = Duration::from_millis(25);
+const WHAT: [&str; 3] = ["send to ack", "the newest page", "the oldest page"];
+
+const COLUMNS: &[Column] = &[
+    ("what", "what"),
+    ("messages", "messages"),
+    ("ratio_p50", "ratio"),
+    ("p50_ms", "p50 ms"),
+    ("p99_ms", "p99 ms"),
+    ("control_p50_ms", "control p50"),
+    ("n", "n"),
+];
+
+/// Of the long conversation, and of the short one.
+type Pair<T> = [T; 2];
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &History,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let tenant = target.tenant();
+    ensure!(
+        tenant.rate_of(1) >= FILL_RATE_MIN,
+        "the tenant's rate limit is too low to fill a conversation; --world starts a mesh without one"
+    );
+    let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
+    report.load(
+        json!({"messages": options.messages, "rate": rate, "seconds": duration.as_secs_f64()}),
+    );
+    let group = || Group { home: 0, durability: tenant.strongest(), owner: 0, members: 0..1 };
+    let ids = tenant.groups(&[group(), group()]).await?;
+    let ids = [ids[0], ids[1]];
+    let flows =
+        ids.map(|id| Flow { session: 0, sends: Sends::Messages(id.to_string()), receivers: 0 });
+    let (http, mut sessions) = (tenant.http(0, 0), Sessions::new());
+    sessions.open(&tenant.trust, &[tenant.login(0, 0)], Role::Sender).await?;
+    let page = u64::from(HISTORY_PAGE_DEFAULT);
+    fill(run, &mut sessions, &flows[1], page, report).await;
+
+    let (mut length, mut lines) = (0, WHAT.map(|_| Vec::new()));
+    for wanted in (0..LENGTHS).rev().map(|tenths| options.messages / 10_u64.pow(tenths)) {
+        run.progress.step(&format!("filling the conversation to {wanted} messages"));
+        length += fill(run, &mut sessions, &flows[0], wanted.saturating_sub(length), report).await;
+        let (pace, warm_up) = (Pace::Open { rate }, duration / 4);
+        let load = Load { name: "sends", flows: &flows, pace, warm_up, duration };
+        let mut acks = Pair::<Samples>::default();
+        let outcome = load.run(run, &mut sessions, |it| acks[it.flow].record(it.took)).await;
+        report.check("sends", &outcome);
+        run.progress.step("pages");
+        let newest = pages(run, &http, ids, None, duration).await?;
+        let oldest = pages(run, &http, ids, Some(0), duration).await?;
+        if run.stop.is_cancelled() {
+            break;
+        }
+        for ((what, line), [long, short]) in WHAT.iter().zip(&mut lines).zip([acks, newest, oldest])
+        {
+            report.doubt(doubts::of_samples(long.len().min(short.len())));
+            line.extend(long.p50().map(|ms| (length as f64, ms)));
+            let row = json!({
+                "what": what, "messages": length, "n": long.len(),
+                "p50_ms": long.p50(), "p99_ms": long.p99(),
+                "control_p50_ms": short.p50(), "ratio_p50": ratio(long.p50(), short.p50()),
+            });
+            report.row(COLUMNS, row);
+        }
+        length += outcome.sent.div_ceil(2);
+    }
+    report.note("A ratio is p50 in the long conversation over p50 in a short one. Pages are read again and again, so they come from the store's cache.");
+    let plot = Plot::new("p50, by the length of the history", "messages", "ms");
+    let plot = WHAT.iter().zip(lines).fold(plot, |plot, (what, line)| plot.line(what, line));
+    report.plots.push(plot.logarithmic());
+    Ok(())
+}
+
+/// Sends at least so many messages, unless some are not served. Returns how many it has sent.
+async fn fill(
+    run: &Run<'_>,
+    sessions: &mut Sessions,
+    flow: &Flow,
+    messages: u64,
+    report: &mut Report,
+) -> u64 {
+    let (flows, pace) = (std::slice::from_ref(flow), Pace::Closed { window: FILL_WINDOW });
+    let load = Load { name: "", flows, pace, warm_up: Duration::ZERO, duration: FILL_STEP };
+    let (mut sent, mut trouble) = (0, None);
+    while sent < messages && trouble.is_none() && !run.stop.is_cancelled() {
+        let outcome = load.run(&run.quietly(), sessions, drop).await;
+        sent += outcome.sent;
+        trouble = doubts::of_service("filling", &outcome);
+    }
+    report.doubt(trouble);
+    sent
+}
+
+async fn pages(
+    run: &Run<'_>,
+    http: &Http,
+    ids: Pair<ConversationId>,
+    after: Option<u64>,
+    duration: Duration,
+) -> anyhow::Result<Pair<Samples>> {
+    let (mut times, began) = (Pair::<Samples>::default(), Instant::now());
+    while began.elapsed() < duration * 2 && !run.stop.is_cancelled() {
+        for (id, times) in ids.into_iter().zip(&mut times) {
+            tokio::time::sleep(PAGE_PAUSE).await;
+            let asked = Instant::now();
+            http.history(id, None, after, HISTORY_PAGE_DEFAULT).await?;
+            times.record(asked.elapsed());
+        }
+    }
+    Ok(times)
+}
