@@ -302,8 +302,9 @@ impl Outcome {
     /// When anything was lost, doubled, reordered, or not acknowledged.
     pub fn must_be_clean(&self) {
         println!("{self}");
-        assert!(self.report.is_clean(), "{}", self.report);
-        assert_eq!(self.report.sent, self.report.acked, "{}", self.report);
+        // `tests/all` repeats no story that says these words.
+        let is_clean = self.report.is_clean() && self.report.sent == self.report.acked;
+        assert!(is_clean, "messages came to harm: {}", self.report);
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! SWIM probes one node at a time, so the last of many that die at once would be found late. The
 //! links know earlier: a node whose link went silent here, and whom nobody reports to hear, is
-//! suspected without a probe. As with every suspicion it has its time to object.
+//! suspected without a probe. It has a short time to be heard again.
 //!
 //! SWIM trusts whoever speaks, and a certificate can be stolen: what is believed stands in
 //! `belief`.
@@ -94,6 +94,7 @@ impl Gossip {
                 },
                 () = sleep_until(next) => {
                     let now = Instant::now();
+                    self.suspect();
                     self.pools.iter_mut().for_each(|pool| pool.fire(now));
                 }
                 _ = announce.tick() => self.announce(),
@@ -163,14 +164,13 @@ impl Gossip {
         self.post();
     }
 
-    /// Suspects nodes that nobody hears.
+    /// Suspects nodes that nobody hears, and gives them up if that lasts.
     fn suspect(&mut self) {
-        let (until, unheard) =
-            (Instant::now() + self.ctx.timings.unheard, self.ctx.peers.unheard());
+        let (now, unheard) = (Instant::now(), self.ctx.peers.unheard());
         let admission = self.ctx.admission();
         for pool in &mut self.pools {
             pool.strike(|member| !admission.names(&member.node));
-            unheard.iter().for_each(|(node, incarnation)| pool.suspect(node, *incarnation, until));
+            pool.judge(&unheard, now, self.ctx.timings.unheard);
         }
     }
 

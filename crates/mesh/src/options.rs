@@ -86,7 +86,8 @@ pub struct Timings {
     /// A link that was silent for so long is not healthy: new channels go another way if there is
     /// one. More than twice `keep_alive`.
     pub link_silent: Duration,
-    /// A node whose links are all silent has this long to object. More than the longest round trip.
+    /// A node whose links are all silent has this long to be heard again. More than the longest
+    /// round trip.
     pub unheard: Duration,
     /// A link that was silent for so long is lost, and the channels on it are broken.
     pub link_idle: Duration,

@@ -197,9 +197,21 @@ impl Pool {
         }
     }
 
-    /// Nobody hears this incarnation of a node: suspects it, as a failed probe would. It may object
-    /// until then.
-    pub(super) fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
+    /// Takes the incarnations that nobody hears now. Each is suspected, and declared down after
+    /// `grace`, unless it objects or is heard again before.
+    pub(super) fn judge(&mut self, unheard: &[(NodeId, u64)], now: Instant, grace: Duration) {
+        let is_unheard = |member: &Member| {
+            unheard.iter().any(|(node, of)| member.node == *node && member.incarnation == *of)
+        };
+        self.suspected.retain(|suspicion| is_unheard(&suspicion.member));
+        unheard
+            .iter()
+            .for_each(|(node, incarnation)| self.suspect(node, *incarnation, now + grace));
+        self.give_up(now);
+    }
+
+    /// As a failed probe would.
+    fn suspect(&mut self, node: &NodeId, incarnation: u64, until: Instant) {
         let lives = |member: &&foca::Member<Member>| {
             member.id().node == *node && member.id().incarnation == incarnation
         };
@@ -302,7 +314,7 @@ impl Pool {
         note(done, "leaving not told");
     }
 
-    /// When the next timer is due.
+    /// When the next timer is due, or the next [judgement](Self::judge).
     pub(super) fn next_timer(&self) -> Option<Instant> {
         let suspicions = self.suspected.iter().map(|suspicion| suspicion.until);
         suspicions.chain(self.effects.timers.peek().map(|Reverse(due)| due.at)).min()
@@ -310,7 +322,6 @@ impl Pool {
 
     /// Fires what is due.
     pub(super) fn fire(&mut self, now: Instant) {
-        self.give_up(now);
         while self.next_timer().is_some_and(|at| at <= now) {
             let Some(Reverse(due)) = self.effects.timers.pop() else { return };
             let done = self.foca.handle_timer(due.timer, &mut self.effects);
@@ -417,73 +428,4 @@ impl Runtime<Member> for &mut Effects {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::options::Timings;
-
-    fn pool(name: &str, seed: u64) -> Pool {
-        let node: NodeId = name.parse().unwrap();
-        let addr = SocketAddr::from(([127, 0, 0, 1], 1));
-        let me = Member { incarnation: 1, ..Member::unknown(node, addr) };
-        Pool::new(Scope::Region(RegionId(1)), me, &Timings::default().region, seed)
-    }
-
-    struct Trusting;
-
-    impl Senses for Trusting {
-        fn admits(&self, _node: &NodeId) -> bool {
-            true
-        }
-        fn hears(&self, _node: &NodeId) -> bool {
-            false
-        }
-        fn latest_incarnation(&self) -> u64 {
-            u64::MAX
-        }
-    }
-
-    /// Everything that is on its way arrives, and what is said to it, and so on.
-    fn exchange(pools: &mut [Pool; 2]) {
-        loop {
-            let mut posts = Vec::new();
-            for pool in pools.iter_mut() {
-                let from = pool.me().node.clone();
-                posts.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
-            }
-            if posts.is_empty() {
-                return;
-            }
-            for (from, to, datagram) in posts {
-                let receiver = pools.iter_mut().find(|pool| pool.me().node == to).unwrap();
-                assert!(receiver.receive(&from, &datagram[1..], &Trusting).is_ok());
-            }
-        }
-    }
-
-    fn knows_draining(pool: &Pool) -> bool {
-        pool.members().next().is_some_and(|member| member.draining)
-    }
-
-    /// What the simulator found (seed 1003723): each went on to write to what the other had been,
-    /// so both took every shard.
-    #[tokio::test(start_paused = true)]
-    async fn two_that_change_at_the_same_time_hear_of_it() {
-        let mut pools = [pool("r1/core/1", 1), pool("r1/core/2", 2)];
-        let (node, addr) = (pools[1].me().node.clone(), pools[1].me().addr);
-        pools[0].announce(&node, addr);
-        exchange(&mut pools);
-        assert!(pools.iter().all(|pool| pool.members().count() == 1));
-        for draining in [true, false, true] {
-            pools.iter_mut().for_each(|pool| pool.set_draining(draining));
-            for _ in 0..20 {
-                tokio::time::advance(Duration::from_millis(100)).await;
-                pools.iter_mut().for_each(|pool| pool.fire(Instant::now()));
-                exchange(&mut pools);
-            }
-            assert!(
-                pools.iter().all(|pool| knows_draining(pool) == draining),
-                "within two seconds"
-            );
-        }
-    }
-}
+mod tests;

@@ -1,0 +1,83 @@
+use super::*;
+use crate::options::Timings;
+
+fn pool(name: &str, seed: u64) -> Pool {
+    let node: NodeId = name.parse().unwrap();
+    let addr = SocketAddr::from(([127, 0, 0, 1], 1));
+    let me = Member { incarnation: 1, ..Member::unknown(node, addr) };
+    Pool::new(Scope::Region(RegionId(1)), me, &Timings::default().region, seed)
+}
+
+struct Trusting;
+
+impl Senses for Trusting {
+    fn admits(&self, _node: &NodeId) -> bool {
+        true
+    }
+    fn hears(&self, _node: &NodeId) -> bool {
+        false
+    }
+    fn latest_incarnation(&self) -> u64 {
+        u64::MAX
+    }
+}
+
+/// Everything that is on its way arrives, and what is said to it, and so on.
+fn exchange(pools: &mut [Pool; 2]) {
+    loop {
+        let mut posts = Vec::new();
+        for pool in pools.iter_mut() {
+            let from = pool.me().node.clone();
+            posts.extend(pool.outgoing().map(|(to, datagram)| (from.clone(), to, datagram)));
+        }
+        if posts.is_empty() {
+            return;
+        }
+        for (from, to, datagram) in posts {
+            let receiver = pools.iter_mut().find(|pool| pool.me().node == to).unwrap();
+            assert!(receiver.receive(&from, &datagram[1..], &Trusting).is_ok());
+        }
+    }
+}
+
+fn joined() -> [Pool; 2] {
+    let mut pools = [pool("r1/core/1", 1), pool("r1/core/2", 2)];
+    let (node, addr) = (pools[1].me().node.clone(), pools[1].me().addr);
+    pools[0].announce(&node, addr);
+    exchange(&mut pools);
+    assert!(pools.iter().all(|pool| pool.members().count() == 1));
+    pools
+}
+
+fn knows_draining(pool: &Pool) -> bool {
+    pool.members().next().is_some_and(|member| member.draining)
+}
+
+/// What the simulator found (seed 1003723): each went on to write to what the other had been,
+/// so both took every shard.
+#[tokio::test(start_paused = true)]
+async fn two_that_change_at_the_same_time_hear_of_it() {
+    let mut pools = joined();
+    for draining in [true, false, true] {
+        pools.iter_mut().for_each(|pool| pool.set_draining(draining));
+        for _ in 0..20 {
+            tokio::time::advance(Duration::from_millis(100)).await;
+            pools.iter_mut().for_each(|pool| pool.fire(Instant::now()));
+            exchange(&mut pools);
+        }
+        assert!(pools.iter().all(|pool| knows_draining(pool) == draining), "within two seconds");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_suspect_that_is_heard_again_lives_although_its_objection_has_not_come() {
+    let [mut pool, other] = joined();
+    let (unheard, grace) = ([(other.me().node.clone(), 1)], Duration::from_millis(500));
+    let start = Instant::now();
+    let mut members_at = |graces: u32, unheard: &[(NodeId, u64)]| {
+        pool.judge(unheard, start + grace * graces, grace);
+        pool.members().count()
+    };
+    assert_eq!([members_at(0, &unheard), members_at(1, &[])], [1, 1]);
+    assert_eq!([members_at(2, &unheard), members_at(3, &unheard)], [1, 0]);
+}
