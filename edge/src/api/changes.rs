@@ -54,6 +54,7 @@ pub(crate) async fn changes(
         let json = event.seen_by(&reader)?.json().to_vec();
         RawValue::from_string(String::from_utf8(json).ok()?).ok()
     };
-    let changes = changes.into_iter().filter_map(seen).collect();
-    Ok(page::respond(held, &ChangesResponse { changes, ver, has_more: ver < head_ver }))
+    let bytes = changes.iter().map(|delivery| page::weight(&delivery.change)).sum();
+    let empty = ChangesResponse { changes: Vec::new(), ver, has_more: ver < head_ver };
+    Ok(page::respond(held, empty, changes.into_iter().filter_map(seen), bytes).await)
 }

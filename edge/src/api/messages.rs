@@ -80,15 +80,16 @@ async fn read(
     page::check_ver(ver, at_least_ver)?;
     let mut notes: HashMap<u64, MessageNotes> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
-    let messages = messages.iter().filter_map(|change| {
-        let mut message = MessagePayload::new(change, change.event.message()?);
+    let bytes = messages.iter().map(page::weight).sum();
+    let messages = messages.into_iter().filter_map(move |change| {
+        let mut message = MessagePayload::new(&change, change.event.message()?);
         if let Some(notes) = notes.remove(&message.seq) {
             message.add_notes(notes);
         }
         Some(message)
     });
-    let messages = messages.collect();
-    Ok(page::respond(held, &HistoryResponse { messages, head_seq, ver, has_more }))
+    let empty = HistoryResponse { messages: Vec::new(), head_seq, ver, has_more };
+    Ok(page::respond(held, empty, messages, bytes).await)
 }
 
 /// `POST /v1/messages`

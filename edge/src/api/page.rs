@@ -8,11 +8,17 @@ use http::HeaderValue;
 use http::header::CONTENT_TYPE;
 use serde::Serialize;
 use wire::ErrorCode;
+use wire::change::Recorded;
 use wire::command::Actor;
 
 use super::problem::Refused;
 use crate::memory::Held;
 use crate::shared::Shared;
+
+/// Encoded in one piece.
+const SLICE_BYTES: usize = 64 * 1024;
+/// The ids and field names of a message, about.
+const ENVELOPE_BYTES: usize = 400;
 
 /// Waits for memory for an answer of at most so many bytes.
 ///
@@ -30,12 +36,47 @@ pub(super) async fn hold(shared: &Shared, actor: &Actor, bytes: usize) -> Result
     })
 }
 
-/// The answer.
-pub(super) fn respond<T: Serialize>(held: Held, answer: &T) -> Response {
-    let json = serde_json::to_vec(answer).expect("plain data in memory always serializes");
+/// The answer: `empty`, whose first field is an empty list, with `items` in that list. `bytes` is
+/// about what they weigh. Other tasks run between two slices of it.
+pub(super) async fn respond(
+    held: Held,
+    empty: impl Serialize,
+    items: impl Iterator<Item = impl Serialize>,
+    bytes: usize,
+) -> Response {
+    let json = encode(empty, items, bytes).await;
     let mut response = Response::new(Body::from(held.with(json)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
+}
+
+async fn encode(
+    empty: impl Serialize,
+    items: impl Iterator<Item = impl Serialize>,
+    bytes: usize,
+) -> Vec<u8> {
+    const PLAIN: &str = "plain data in memory always serializes";
+    let empty = serde_json::to_string(&empty).expect(PLAIN);
+    let (head, tail) = empty.split_at(empty.find("[]").expect("the answer has a list") + 1);
+    let (mut json, mut sliced) = (Vec::with_capacity(bytes), 0);
+    json.extend(head.bytes());
+    for item in items {
+        if json.len() > head.len() {
+            json.push(b',');
+        }
+        serde_json::to_writer(&mut json, &item).expect(PLAIN);
+        if json.len() - sliced >= SLICE_BYTES {
+            sliced = json.len();
+            tokio::task::yield_now().await;
+        }
+    }
+    json.extend(tail.bytes());
+    json
+}
+
+/// What a change weighs as JSON, about.
+pub(super) fn weight(change: &Recorded) -> usize {
+    change.bytes().len() + ENVELOPE_BYTES
 }
 
 /// Refuses an answer that is older than the client wants. The home has given it, so none is newer.
@@ -46,4 +87,23 @@ pub(super) fn check_ver(head_ver: u64, at_least_ver: u64) -> Result<(), Refused>
         return Err(Refused::new(ErrorCode::Conflict, detail));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    #[tokio::test]
+    async fn only_a_large_page_is_encoded_in_slices_and_each_reads_as_a_whole() {
+        for count in [0, 1, 3] {
+            let items = vec!["[]".repeat(SLICE_BYTES / 3); count];
+            let page = || encode(json!({"items": [], "more": true}), items.iter(), 0);
+            assert_eq!(page().now_or_never().is_none(), count == 3);
+            let read: Value = serde_json::from_slice(&page().await).unwrap();
+            assert_eq!(read, json!({"items": items, "more": true}));
+        }
+    }
 }

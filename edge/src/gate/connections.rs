@@ -27,7 +27,7 @@ pub(crate) struct Connections {
     now: Mutex<Now>,
     /// A place is free, or may be taken.
     freed: Notify,
-    /// Whose turn it is among the requests of strangers.
+    /// Whose turn it is among the requests of strangers, and of users who were told to slow down.
     turn: Semaphore,
 }
 
@@ -65,6 +65,8 @@ pub(crate) struct Connection {
     stranger: Mutex<Option<Stranger>>,
     /// It has asked too much without a good token.
     exhausted: Notify,
+    /// Its last answer told it to slow down.
+    throttled: AtomicBool,
     /// Requests without a complete answer.
     open: AtomicU32,
     /// Requests so far.
@@ -117,6 +119,7 @@ impl Connections {
             proven: AtomicBool::new(false),
             stranger: Mutex::default(),
             exhausted: Notify::new(),
+            throttled: AtomicBool::new(false),
             open: AtomicU32::new(0),
             requests: AtomicU32::new(0),
             pipelined: AtomicU32::new(0),
@@ -191,10 +194,16 @@ impl Connection {
         self.stranger.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Waits until a request may be looked at. Those of strangers have one turn for all of them,
-    /// and everybody else who has something to do comes between two of them. Cancel safe.
+    /// Whether its last answer told it to slow down.
+    pub(super) fn set_throttled(&self, is_throttled: bool) {
+        self.throttled.store(is_throttled, Ordering::Relaxed);
+    }
+
+    /// Waits until a request may be looked at. Those of strangers and of throttled connections have
+    /// one turn for all of them, and everybody else who has something to do comes between two of
+    /// them. Cancel safe.
     pub(super) async fn turn(&self) {
-        if !self.is_proven() {
+        if !self.is_proven() || self.throttled.load(Ordering::Relaxed) {
             // Never closed.
             let _turn = self.connections.turn.acquire().await;
             tokio::task::yield_now().await;
@@ -283,6 +292,8 @@ impl Drop for OpenRequest {
 
 #[cfg(test)]
 mod tests {
+    use futures_util::FutureExt as _;
+
     use super::*;
 
     fn is_evicted(connection: &Connection) -> bool {
@@ -308,6 +319,18 @@ mod tests {
         assert!(is_evicted(&fifth) && !is_evicted(&third), "strangers push out each other");
         drop(sixth);
         assert_eq!(all.lock().held.len(), 2);
+    }
+
+    #[tokio::test]
+    async fn a_throttled_user_waits_among_the_strangers_until_a_request_is_served() {
+        let all = Connections::new(1);
+        let user = all.try_take().unwrap();
+        user.prove();
+        let _of_a_stranger = all.turn.acquire().await;
+        for is_throttled in [false, true, false] {
+            user.set_throttled(is_throttled);
+            assert_eq!(user.turn().now_or_never().is_none(), is_throttled);
+        }
     }
 
     #[tokio::test]

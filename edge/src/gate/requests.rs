@@ -11,7 +11,7 @@ use axum::Router;
 use axum::body::{Body, Bytes};
 use axum::response::IntoResponse as _;
 use http::header::CONNECTION;
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Request, Response, StatusCode};
 use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
 use tower::Service as _;
 
@@ -90,13 +90,16 @@ impl hyper::service::Service<Request<Incoming>> for Requests {
             request.extensions_mut().insert(local);
         }
         let (mut router, connection) = (self.router.clone(), self.connection.clone());
-        let is_refused = self.is_refused;
+        let (is_refused, is_shared) = (self.is_refused, self.shares.is_some());
         Box::pin(async move {
             connection.turn().await;
             let mut response = match is_refused {
                 true => too_many_strangers().into_response(),
                 false => router.call(request).await?,
             };
+            // The next request of a proxy is somebody else's.
+            connection
+                .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
             let is_exhausted = connection.is_exhausted();
             if (is_last || is_refused || is_exhausted) && unsent.is_none() {
                 response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
