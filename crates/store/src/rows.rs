@@ -27,6 +27,9 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, Sh
 
 use crate::contract::{ConversationRef, Heads, Projections, ScanPage, StoreError, Unread};
 
+/// So many bytes of messages are decoded in one piece. Then other tasks have their turn.
+const SLICE_BYTES: usize = 64 * 1024;
+
 /// Rows of one answer at most.
 pub(crate) const ROWS_MAX: usize = 16_384;
 /// Conversations of one page of a scan.
@@ -212,7 +215,7 @@ impl<S: Rows> Projections for S {
         from_seq: u64,
         to_seq: u64,
     ) -> Result<Vec<Recorded>, StoreError> {
-        let mut out = Vec::new();
+        let (mut out, mut decoded) = (Vec::new(), 0);
         let mut from = from_seq.max(1);
         while from <= to_seq && out.len() < ROWS_MAX {
             let end = Partition::last_of_bucket(from);
@@ -223,8 +226,13 @@ impl<S: Rows> Projections for S {
             if found.is_empty() {
                 break;
             }
-            for (_, value) in &found {
-                out.push(read::<MessageRow>(self, value)?);
+            for (_, value) in found {
+                out.push(read::<MessageRow>(self, &value)?);
+                decoded += value.len();
+                if decoded >= SLICE_BYTES {
+                    decoded = 0;
+                    tokio::task::yield_now().await;
+                }
             }
             from = end.saturating_add(1);
         }
