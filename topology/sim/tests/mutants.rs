@@ -39,19 +39,19 @@ fn every_broken_step_is_noticed() {
 fn last_caught_by(mutant: Mutant) -> u64 {
     const SEEDS: &[(Mutant, u64)] = &[
         (Mutant::NoFenceRead, 2),
-        (Mutant::TailReadBeforeFence, 6),
+        (Mutant::TailReadBeforeFence, 18),
         (Mutant::NoRewrite, 2),
-        (Mutant::FenceNotMax, 6),
+        (Mutant::FenceNotMax, 18),
         (Mutant::AcksOutOfOrder, 6),
         (Mutant::InterestLostOnResume, 6),
-        (Mutant::MoveForgotten, 56),
+        (Mutant::MoveForgotten, 81),
         (Mutant::SealNotConditional, 4),
-        (Mutant::FeedPastTheMark, 2),
+        (Mutant::FeedPastTheMark, 18),
         (Mutant::InterestLost, 2),
         (Mutant::HereIsEverywhere, 2),
-        (Mutant::ShowsWhatIsHere, 2),
+        (Mutant::ShowsWhatIsHere, 3),
         (Mutant::ReactionCountedTwice, 2),
-        (Mutant::LeaseNotWaitedFor, 7),
+        (Mutant::LeaseNotWaitedFor, 19),
     ];
     SEEDS.iter().find(|(it, _)| *it == mutant).map_or(1, |(_, seed)| *seed)
 }
