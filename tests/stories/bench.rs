@@ -159,6 +159,15 @@ fn each_benchmark_starts_a_mesh_of_its_own_and_has_its_control() {
 }
 
 #[test]
+fn history_measures_at_the_lengths_that_were_asked_for() {
+    let dir = tempfile::tempdir().unwrap();
+    let output = alone(dir.path(), "history --seconds 0.1 --messages 1000").output().unwrap();
+    let result = result(&output.stdout);
+    let lengths: Vec<_> = rows(&result).iter().step_by(3).map(|row| &row["messages"]).collect();
+    assert_eq!(lengths, [10, 100, 1_000], "{result}");
+}
+
+#[test]
 fn the_controls_run_without_a_mesh_and_leave_nothing_behind() {
     let dir = tempfile::tempdir().unwrap();
     let output = alone(dir.path(), "controls --seconds 0.1").output().unwrap();

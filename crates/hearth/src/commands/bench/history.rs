@@ -23,7 +23,6 @@ const RATE: f64 = 100.0;
 const SECONDS: f64 = 2.0;
 /// Half of what an edge takes of a session unanswered.
 const FILL_WINDOW: usize = 32;
-const FILL_STEP: Duration = Duration::from_millis(50);
 /// Below this limit the conversation would take too long to fill.
 const FILL_RATE_MIN: f64 = 2_000.0;
 /// Keeps the pages below a user's pace.
@@ -68,7 +67,7 @@ pub(super) async fn run(
     let page = u64::from(HISTORY_PAGE_DEFAULT);
     fill(run, &mut sessions, &flows[1], page, report).await;
 
-    let (mut length, mut lines) = (0, WHAT.map(|_| Vec::new()));
+    let (mut length, mut fewest, mut lines) = (0, u64::MAX, WHAT.map(|_| Vec::new()));
     for wanted in (0..LENGTHS).rev().map(|tenths| options.messages / 10_u64.pow(tenths)) {
         run.progress.step(&format!("filling the conversation to {wanted} messages"));
         length += fill(run, &mut sessions, &flows[0], wanted.saturating_sub(length), report).await;
@@ -85,17 +84,18 @@ pub(super) async fn run(
         }
         for ((what, line), [long, short]) in WHAT.iter().zip(&mut lines).zip([acks, newest, oldest])
         {
-            report.doubt(doubts::of_samples(long.len().min(short.len())));
+            fewest = fewest.min(long.len()).min(short.len());
             line.extend(long.p50().map(|ms| (length as f64, ms)));
             let row = json!({
                 "what": what, "messages": length, "n": long.len(),
-                "p50_ms": long.p50(), "p99_ms": long.p99(),
+                "p50_ms": long.p50(), "p99_ms": long.p99(), "p999_ms": long.at(0.999),
                 "control_p50_ms": short.p50(), "ratio_p50": ratio(long.p50(), short.p50()),
             });
             report.row(COLUMNS, row);
         }
         length += outcome.sent.div_ceil(2);
     }
+    report.doubt(doubts::of_samples(fewest));
     report.note("A ratio is p50 in the long conversation over p50 in a short one. Pages are read again and again, so they come from the store's cache.");
     let plot = Plot::new("p50, by the length of the history", "messages", "ms");
     let plot = WHAT.iter().zip(lines).fold(plot, |plot, (what, line)| plot.line(what, line));
@@ -103,7 +103,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-/// Sends at least so many messages, unless some are not served. Returns how many it has sent.
+/// Sends so many messages, unless some are not served. Returns how many it has sent.
 async fn fill(
     run: &Run<'_>,
     sessions: &mut Sessions,
@@ -111,10 +111,11 @@ async fn fill(
     messages: u64,
     report: &mut Report,
 ) -> u64 {
-    let (flows, pace) = (std::slice::from_ref(flow), Pace::Closed { window: FILL_WINDOW });
-    let load = Load { name: "", flows, pace, warm_up: Duration::ZERO, duration: FILL_STEP };
+    let (window, none) = (vec![flow.clone(); FILL_WINDOW], Duration::ZERO);
     let (mut sent, mut trouble) = (0, None);
     while sent < messages && trouble.is_none() && !run.stop.is_cancelled() {
+        let flows = &window[..FILL_WINDOW.min((messages - sent) as usize)];
+        let load = Load { name: "", flows, pace: Pace::Once, warm_up: none, duration: none };
         let outcome = load.run(&run.quietly(), sessions, drop).await;
         sent += outcome.sent;
         trouble = doubts::of_service("filling", &outcome);
