@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::time::Duration;
 
 use bytes::Bytes;
-use fjall::config::CompressionPolicy;
+use fjall::config::{CompressionPolicy, PartitioningPolicy};
 use fjall::{
     CompressionType, Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode,
 };
@@ -248,7 +248,12 @@ impl Batch<'_> {
 }
 
 fn options(table: Table, sizes: Sizes) -> KeyspaceCreateOptions {
-    let options = KeyspaceCreateOptions::default().max_memtable_size(sizes.memtable_bytes);
+    // In one piece, the index of a large file has megabytes. The cache refuses such a block, so
+    // every read would fetch it and check it anew.
+    let options = KeyspaceCreateOptions::default()
+        .max_memtable_size(sizes.memtable_bytes)
+        .index_block_partitioning_policy(PartitioningPolicy::all(true))
+        .filter_block_partitioning_policy(PartitioningPolicy::all(true));
     match table {
         // Frames are small and read once: what compression would save costs the committer's time at
         // flush.
