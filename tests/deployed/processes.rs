@@ -16,8 +16,9 @@ use wire::version::Feature;
 
 use crate::losses::Survivors;
 
-/// A fault lasts until each group has so many more messages, sent and acknowledged under it.
-const ACKED_UNDER_A_FAULT: usize = 150;
+/// A fault lasts until each group has so many more messages, sent and acknowledged under it. That
+/// takes longer than a lease holds.
+const ACKED_UNDER_A_FAULT: usize = 70;
 /// By then a region has followed what it missed, also on a busy machine.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 

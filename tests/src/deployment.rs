@@ -3,7 +3,7 @@
 //! program's own commands.
 //!
 //! The stories of one test program share one, each for itself: [`Deployment::whole`] gives it
-//! mended.
+//! mended. After a story that failed, the next gets a new one.
 
 mod node;
 mod servers;
@@ -17,11 +17,12 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
 use test_cluster::{Cluster, Hosts, Reaper};
-use tokio::sync::{Mutex, OnceCell};
+use tokio::sync::{Mutex, MutexGuard};
 
 pub use node::{Node, NodeRole};
 pub use servers::{Servers, Turn};
@@ -38,6 +39,8 @@ const CORES: u8 = 2;
 const ADMIN_TOKEN: &str = "admin.token";
 /// Cassandra reads its commit log first.
 const MEND_TIMEOUT: Duration = Duration::from_secs(180);
+/// After so many failed stories the others fail at once: each might wait for minutes.
+const FAILED_MAX: usize = 3;
 
 /// The world of `hearth up`, with limits that no test reaches.
 #[must_use]
@@ -57,12 +60,22 @@ pub struct Deployment {
     pub hosts: Arc<Hosts>,
     servers: Servers,
     dir: PathBuf,
+    /// Of its keyspaces.
+    prefix: String,
+}
+
+/// What the stories of this program share.
+#[derive(Debug)]
+struct Shared {
+    deployment: Option<Deployment>,
+    /// Stories that have failed.
+    failed: usize,
 }
 
 /// The deployment of this program, while one story has it for itself.
 #[derive(Debug)]
 pub struct Whole {
-    deployment: &'static Deployment,
+    shared: MutexGuard<'static, Shared>,
     _turn: Turn,
 }
 
@@ -70,7 +83,17 @@ impl Deref for Whole {
     type Target = Deployment;
 
     fn deref(&self) -> &Deployment {
-        self.deployment
+        self.shared.deployment.as_ref().expect("it was started")
+    }
+}
+
+impl Drop for Whole {
+    /// A story that fails may leave what no restart mends, such as a region that is failed over.
+    fn drop(&mut self) {
+        if std::thread::panicking() {
+            self.shared.deployment = None;
+            self.shared.failed += 1;
+        }
     }
 }
 
@@ -79,15 +102,21 @@ impl Deployment {
     /// home, for one story at a time. None, with the reason on stderr, when it is not wanted or
     /// this machine cannot run one.
     pub async fn whole() -> Option<Whole> {
-        static SHARED: OnceCell<Deployment> = OnceCell::const_new();
+        static SHARED: Mutex<Shared> = Mutex::const_new(Shared { deployment: None, failed: 0 });
         let turn = servers::turn().await;
         let servers = Servers::shared().await?;
-        let start = || async {
-            tokio::task::spawn_blocking(|| Self::on(servers)).await.expect("it starts")
-        };
-        let deployment = SHARED.get_or_init(start).await;
-        deployment.mend().await;
-        Some(Whole { deployment, _turn: turn })
+        let mut whole = Whole { shared: SHARED.lock().await, _turn: turn };
+        assert!(whole.shared.failed < FAILED_MAX, "not run: too many stories have failed");
+        if whole.shared.deployment.is_none() {
+            let start = move || {
+                servers.heal();
+                Self::on(servers)
+            };
+            let started = tokio::task::spawn_blocking(start).await.expect("it starts");
+            whole.shared.deployment = Some(started);
+        }
+        whole.mend().await;
+        Some(whole)
     }
 
     /// A new one. Blocks. None, with the reason on stderr, when this machine cannot run one.
@@ -100,6 +129,10 @@ impl Deployment {
     }
 
     fn on(servers: Servers) -> Self {
+        static STARTED: AtomicUsize = AtomicUsize::new(0);
+        // Fresh keyspaces also in a cluster that others use.
+        let prefix =
+            format!("s{}_{}_", std::process::id(), STARTED.fetch_add(1, Ordering::Relaxed));
         let Servers { cluster, hosts, reaper } = servers.clone();
         let dir = tempfile::Builder::new()
             .prefix("hearth-deployment-")
@@ -111,7 +144,7 @@ impl Deployment {
         } else {
             reaper.folder(&dir);
         }
-        let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir };
+        let mut deployment = Self { nodes: Vec::new(), cluster, hosts, servers, dir, prefix };
         deployment.prepare(&reaper);
         for node in &deployment.nodes {
             node.start();
@@ -190,8 +223,7 @@ impl Deployment {
         let datacenters: Vec<String> = datacenters
             .map(|(region, server)| format!("{region} = {:?}", server.datacenter))
             .collect();
-        // Fresh keyspaces also in a cluster that others use.
-        let prefix = format!("s{}_", std::process::id());
+        let prefix = &self.prefix;
         let access = self.cluster.access.as_ref().map(|access| {
             let [password, ca, cert, key] =
                 ["password", "ca.pem", "client.pem", "client.key.pem"].map(|name| access.file(name));

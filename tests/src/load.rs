@@ -85,8 +85,10 @@ pub struct Pace {
 }
 
 impl Default for Pace {
+    /// About 27 messages a second. At 75, three servers of the store fill two cores: one that
+    /// starts again takes a minute, and a region that returns hardly catches up.
     fn default() -> Self {
-        Self { writers: 1, pause: Duration::from_millis(100), durability: Durability::MultiRegion }
+        Self { writers: 1, pause: Duration::from_millis(300), durability: Durability::MultiRegion }
     }
 }
 

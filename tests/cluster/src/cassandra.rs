@@ -313,6 +313,9 @@ impl Ours {
         java.args(["-Xms64m", "-Xmx256m", "-XX:MaxDirectMemorySize=256m", "-Xss512k"]);
         // These start fastest on few cores.
         java.args(["-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", "-XX:ActiveProcessorCount=2"]);
+        java.args(["-XX:+UnlockDiagnosticVMOptions", "-XX:-BytecodeVerificationRemote"]);
+        // Bytes. It would measure them for six seconds.
+        java.arg("-Dcassandra.memtable.row_overhead_size=180");
         java.arg("-XX:+ExitOnOutOfMemoryError");
         java.args(["--add-exports", "java.base/jdk.internal.ref=ALL-UNNAMED"]);
         java.args([
