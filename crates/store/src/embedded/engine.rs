@@ -285,3 +285,34 @@ pub(super) fn io_error(error: &fjall::Error) -> Option<&io::Error> {
 fn bad_row(table: Table, error: &cell::BadChecksum) -> ReplicaError {
     ReplicaError::Damaged(format!("{error} in table {}", table.name()))
 }
+
+#[cfg(all(test, target_os = "linux"))]
+mod tests {
+    use super::*;
+
+    fn bytes_read_by_this_thread() -> u64 {
+        let io = fs::read_to_string("/proc/thread-self/io").unwrap();
+        io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
+    }
+
+    #[test]
+    fn a_read_of_a_file_whose_index_exceeds_the_cache_fetches_a_few_blocks() {
+        const ROWS: u64 = 200_000;
+        const READS: u64 = 100;
+        let dir = tempfile::tempdir().unwrap();
+        let sizes = Sizes { cache_bytes: 64 * 1024, memtable_bytes: 64 * 1024 * 1024 };
+        let (engine, _) = Engine::open(dir.path(), sizes).unwrap();
+        let table = engine.table(Table::Projection);
+        for row in 0..ROWS {
+            table.insert(row.to_be_bytes(), [0; 100]).unwrap();
+        }
+        table.rotate_memtable_and_wait().unwrap();
+        table.major_compact().unwrap();
+        let before = bytes_read_by_this_thread();
+        for read in 0..READS {
+            assert!(table.get((read * ROWS / READS).to_be_bytes()).unwrap().is_some());
+        }
+        let each = (bytes_read_by_this_thread() - before) / READS;
+        assert!((1..32 * 1024).contains(&each), "a read fetched {each} bytes");
+    }
+}
