@@ -2,9 +2,9 @@
 
 use std::str::FromStr;
 
-use http::Uri;
 use node::Addresses;
 use serde::{Deserialize, Deserializer};
+use url::Url;
 
 /// An origin in `edge.toml`.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,10 +22,10 @@ impl FromStr for Origin {
         if text == "*" {
             return Ok(Self::Any);
         }
-        let uri = text.parse::<Uri>().ok();
-        let is_bare = uri.is_some_and(|uri| uri.path() == "/" && uri.query().is_none());
-        origin_of(text)
-            .filter(|_| is_bare && !text.ends_with('/') && !text.contains('#'))
+        // A URL may say much that its origin drops. Only the scheme's own port may stand here.
+        let text = text.to_ascii_lowercase();
+        origin_of(&text)
+            .filter(|page| matches!(text.strip_prefix(page), Some("" | ":80" | ":443")))
             .map(Self::Page)
             .ok_or("not of the form https://host or https://host:port, nor \"*\"")
     }
@@ -54,19 +54,8 @@ pub(super) fn allows(more: &[Origin], addresses: &Addresses, origin: &str) -> bo
 
 /// The origin of the pages at a URL.
 fn origin_of(url: &str) -> Option<String> {
-    let uri: Uri = url.parse().ok()?;
-    let (scheme, host) =
-        (uri.scheme_str()?, uri.host().filter(|host| !host.is_empty())?.to_ascii_lowercase());
-    let default = match scheme {
-        "https" => 443,
-        "http" => 80,
-        _ => return None,
-    };
-    let port = uri.port_u16().filter(|port| *port != default);
-    Some(match port {
-        Some(port) => format!("{scheme}://{host}:{port}"),
-        None => format!("{scheme}://{host}"),
-    })
+    let url = Url::parse(url).ok()?;
+    matches!(url.scheme(), "http" | "https").then(|| url.origin().ascii_serialization())
 }
 
 #[cfg(test)]
@@ -85,6 +74,9 @@ mod tests {
             ("chat.example.org", None),
             ("ftp://chat.example.org", None),
             ("https://:", None),
+            ("https://chat[::1].", None),
+            ("https://chat.example.org:65536", None),
+            ("https://ann@chat.example.org", None),
             ("https://chat.example.org#top", None),
             ("", None),
         ] {
