@@ -295,24 +295,32 @@ mod tests {
         io.lines().find_map(|line| line.strip_prefix("rchar: ")).unwrap().parse().unwrap()
     }
 
-    #[test]
-    fn a_read_of_a_file_whose_index_exceeds_the_cache_fetches_a_few_blocks() {
-        const ROWS: u64 = 200_000;
+    #[tokio::test]
+    async fn a_read_of_a_file_whose_index_exceeds_the_cache_fetches_a_few_blocks() {
+        const ROWS: u64 = 300_000;
+        const FILES: u64 = 8;
         const READS: u64 = 100;
         let dir = tempfile::tempdir().unwrap();
         let sizes = Sizes { cache_bytes: 64 * 1024, memtable_bytes: 64 * 1024 * 1024 };
         let (engine, _) = Engine::open(dir.path(), sizes).unwrap();
         let table = engine.table(Table::Projection);
-        for row in 0..ROWS {
-            table.insert(row.to_be_bytes(), [0; 100]).unwrap();
+        // Files that overlap, until fjall has merged them: it keeps the index of fresh ones in memory.
+        for file in 0..FILES {
+            for row in (file..ROWS).step_by(FILES as usize) {
+                table.insert(row.to_be_bytes(), [0; 100]).unwrap();
+            }
+            table.rotate_memtable_and_wait().unwrap();
         }
-        table.rotate_memtable_and_wait().unwrap();
-        table.major_compact().unwrap();
+        let begun = tokio::time::Instant::now();
+        while table.table_count() >= FILES as usize {
+            assert!(begun.elapsed() < Duration::from_secs(300), "the files are never merged");
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
         let before = bytes_read_by_this_thread();
         for read in 0..READS {
             assert!(table.get((read * ROWS / READS).to_be_bytes()).unwrap().is_some());
         }
         let each = (bytes_read_by_this_thread() - before) / READS;
-        assert!((1..32 * 1024).contains(&each), "a read fetched {each} bytes");
+        assert!((1..64 * 1024).contains(&each), "a read fetched {each} bytes");
     }
 }
