@@ -10,6 +10,8 @@ use std::sync::LazyLock;
 use hearth_fuzz::fuzz;
 use node::{Addresses, addresses, config};
 use topology::World;
+// The file of origins needs it.
+use url as _;
 
 node::section! {
     /// A node.
