@@ -3,7 +3,6 @@
 use std::future::Future;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use async_trait::async_trait;
@@ -11,7 +10,7 @@ use bytes::Bytes;
 use conversation::log::LogRow;
 use conversation::projection::{HeadRow, StampedRow};
 use conversation::shard::{Cas, FenceMode, Nonce};
-use hearth_stories::deployment::Servers;
+use hearth_stories::deployment::{Servers, fresh_prefix};
 use scylla::client::session::Session;
 use scylla::client::session_builder::SessionBuilder;
 use store::conformance::{self, REGIONS, Subject};
@@ -79,11 +78,6 @@ pub(crate) fn access(cluster: &Cluster) -> Access {
 
 /// What the first zone is founded with.
 const FOUNDING: &str = "regions 1 2 3, shards 4";
-
-fn fresh_prefix() -> String {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    format!("t{}_{}_", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
-}
 
 /// The three regions' handles.
 struct World {

@@ -17,7 +17,6 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use serde_json::Value;
@@ -25,7 +24,7 @@ use test_cluster::{Cluster, Hosts, Reaper};
 use tokio::sync::{Mutex, MutexGuard};
 
 pub use node::{Node, NodeRole};
-pub use servers::{Servers, Turn};
+pub use servers::{Servers, Turn, fresh_prefix};
 pub use trace::{Takeover, Trace};
 pub use workers::Workers;
 
@@ -129,10 +128,7 @@ impl Deployment {
     }
 
     fn on(servers: Servers) -> Self {
-        static STARTED: AtomicUsize = AtomicUsize::new(0);
-        // Fresh keyspaces also in a cluster that others use.
-        let prefix =
-            format!("s{}_{}_", std::process::id(), STARTED.fetch_add(1, Ordering::Relaxed));
+        let prefix = fresh_prefix();
         let Servers { cluster, hosts, reaper } = servers.clone();
         let dir = tempfile::Builder::new()
             .prefix("hearth-deployment-")

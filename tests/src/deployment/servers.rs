@@ -1,4 +1,5 @@
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU16, Ordering};
 
 use test_cluster::{Cluster, Hosts, Network, Reaper};
 use tokio::sync::{Mutex, MutexGuard, OnceCell};
@@ -71,4 +72,11 @@ impl Servers {
 pub(super) async fn turn() -> Turn {
     static TURN: Mutex<()> = Mutex::const_new(());
     TURN.lock().await
+}
+
+/// For keyspaces that nobody has used yet, also in a cluster that others use.
+#[must_use]
+pub fn fresh_prefix() -> String {
+    static NEXT: AtomicU16 = AtomicU16::new(0);
+    format!("t{}_{}_", std::process::id(), NEXT.fetch_add(1, Ordering::Relaxed))
 }
