@@ -35,7 +35,7 @@ use bytes::Bytes;
 use http::header::{AUTHORIZATION, ORIGIN, SEC_WEBSOCKET_PROTOCOL};
 use http::{Extensions, HeaderMap, HeaderValue};
 use hyper_util::rt::TokioIo;
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use tokio::time::Instant;
 use wire::ErrorCode;
 use wire::client::{SUBPROTOCOL, TOKEN_SUBPROTOCOL_PREFIX};

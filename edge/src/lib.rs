@@ -68,8 +68,8 @@ pub use route::LinkStatus;
 
 use conversation::overload::Work;
 use presence::Presences;
-use runtime::Tasks;
 use shared::Shared;
+use tasks::Tasks;
 use topology::World;
 use wire::command::Actor;
 use wire::{TenantId, UserId};

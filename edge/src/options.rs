@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::Mesh;
-use regional::Regional;
+use region_cache::Regional;
 use topology::World;
 use wire::{NodeId, RegionId};
 
@@ -47,7 +47,7 @@ pub struct EdgeOptions {
     /// How it reaches identity providers; none: it knows only the keys that it was given.
     pub fetch: Option<Fetch>,
     /// The chat page that it serves at `/`.
-    pub web: assets::Bundle,
+    pub web: static_files::Bundle,
     /// The web pages that may use it.
     pub origins: Origins,
     /// The development key of a local mesh: with it, whoever is on this machine gets a token for

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
 use mesh::Channel;
-use runtime::Backoff;
-use runtime::clock::unix_ms;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
 use wire::command::Refusal;
 use wire::presence::DevicePresence;
 use wire::stream::{NodeReply, NodeRequest, Purpose};

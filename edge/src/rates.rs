@@ -18,7 +18,7 @@ use std::time::{Duration, Instant};
 use governor::clock::{Clock, MonotonicClock};
 use governor::state::{InMemoryState, NotKeyed, keyed::HashMapStateStore};
 use governor::{NotUntil, Quota, RateLimiter};
-use regional::Charge;
+use region_cache::Charge;
 use topology::World;
 use topology::world::TenantLimits;
 use wire::command::{Actor, Refusal};
@@ -296,7 +296,7 @@ pub(crate) fn refused(wait: Duration, kind: &'static str, what: &str) -> Refusal
 
 #[cfg(test)]
 mod tests {
-    use regional::{InProcess, SoftState as _};
+    use region_cache::{InProcess, SoftState as _};
 
     use super::*;
 

@@ -10,7 +10,7 @@ mod turn;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use regional::{EdgeRun, Regional, SessionEntry, SoftState, UserKey};
+use region_cache::{EdgeRun, Regional, SessionEntry, SoftState, UserKey};
 use topology::{Serve, World};
 use wire::command::Actor;
 use wire::{NodeId, TenantId, ZoneId};

@@ -23,9 +23,9 @@ use std::time::{Duration, Instant};
 
 use conversation::delivery::StartAt;
 use mesh::Mesh;
-use runtime::Tasks;
 use shard_client::OwnerView;
 use shard_client::owner_view::Follow;
+use tasks::Tasks;
 use tokio::sync::{oneshot, watch};
 use topology::World;
 use wire::change::Home;

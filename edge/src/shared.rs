@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
-use runtime::Tasks;
+use tasks::Tasks;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -50,7 +50,7 @@ pub(crate) struct Shared {
     /// The users whom moderators keep out.
     pub(crate) suspensions: Suspensions,
     /// The chat page.
-    pub(crate) web: assets::Bundle,
+    pub(crate) web: static_files::Bundle,
     pub(crate) edges: EdgeUrls,
     /// The web pages that may use this edge.
     pub(crate) origins: Origins,

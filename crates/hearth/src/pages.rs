@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use assets::Bundle;
+use static_files::Bundle;
 
 /// `edge/web`, served by every edge. Those of one process share its compressed files.
 pub(crate) fn chat() -> Bundle {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quinn::{Endpoint, TransportConfig};
 use rand::Rng;
 use rand::rngs::StdRng;
-use runtime::{Backoff, Tasks};
+use tasks::{Backoff, Tasks};
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::{ClientConfig, Connection, ConnectionError};
-use runtime::Backoff;
+use tasks::Backoff;
 use tokio::time::{Instant, timeout};
 use wire::NodeId;
 use wire::stream::{Hello, StreamHeader};

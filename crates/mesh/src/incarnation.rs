@@ -1,6 +1,6 @@
 //! Starts of nodes are numbered by the wall clock, in milliseconds: how far ahead one may lie.
 
-use runtime::clock;
+use tasks::clock;
 
 /// How far ahead of the clock a start may be numbered to be believed, in milliseconds: a day.
 pub(crate) const AHEAD_MS: u64 = 24 * 60 * 60 * 1000;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use foca::State;
 use quinn::{ClientConfig, ConnectionError, Endpoint, VarInt};
-use runtime::clock;
+use tasks::clock;
 use tokio::time::timeout;
 use wire::stream::WorldClaim;
 use wire::{NodeId, ZoneId};

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use quinn::Connection;
-use runtime::clock;
+use tasks::clock;
 use tokio::sync::Notify;
 use wire::NodeId;
 use wire::stream::{Hello, WorldClaim};

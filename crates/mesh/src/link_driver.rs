@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use quinn::ConnectionError;
-use runtime::clock;
+use tasks::clock;
 use tokio::time::{Instant, MissedTickBehavior};
 use wire::stream::{HEADER_BYTES_MAX, Notice};
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use quinn::{Endpoint, TokioRuntime};
 use rand::SeedableRng;
 use rand::rngs::StdRng;
-use runtime::Tasks;
+use tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use net::Net;
-use runtime::clock;
+use tasks::clock;
 use wire::NodeId;
 use wire::stream::WorldClaim;
 use wire::version::Features;

@@ -8,7 +8,7 @@
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use runtime::clock;
+use tasks::clock;
 use tokio::time::Instant;
 
 /// Clocks that differ by no more than this are left alone, in milliseconds.

@@ -22,6 +22,6 @@ pub mod telemetry;
 pub use addresses::{Address, Addresses, HostPort};
 pub use admin::operator::{Operator, Order, Reloaded, Steering};
 pub use admin::{Admin, AdminOptions, Readiness};
-pub use runtime::{Backoff, Stopped, Tasks, clock, retry};
 pub use signals::{Signal, Signals};
+pub use tasks::{Backoff, Stopped, Tasks, clock, retry};
 pub use telemetry::LogFormat;

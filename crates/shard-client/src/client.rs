@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use mesh::{Channel, Mesh, Receiver, Sender};
-use runtime::{Backoff, Tasks};
+use tasks::{Backoff, Tasks};
 use tokio::sync::{mpsc, oneshot, watch};
 use topology::World;
 use wire::change::Home;

@@ -1,8 +1,8 @@
 //! `POST /v1/bots`: the service makes the bot. The edge adds its token, since only edges hold the key.
 
-use runtime::clock::unix_ms;
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
+use tasks::clock::unix_ms;
 use wire::{TenantId, UserId};
 
 use crate::shared::Shared;

@@ -7,8 +7,8 @@ use axum::Json as Out;
 use axum::extract::{FromRequest as _, Request, State};
 use http::header::ORIGIN;
 use http::{HeaderValue, Uri};
-use runtime::clock::unix_ms;
 use shard_client::calls::is_offered;
+use tasks::clock::unix_ms;
 use topology::world::PublicClient;
 use wire::client::http::{
     ConfigResponse, DevTokenRequest, DevTokenResponse, EdgeEntry, IssuerEntry,

@@ -8,7 +8,7 @@ use axum::Json as Out;
 use axum::extract::State;
 use bytes::Bytes;
 use http::StatusCode;
-use regional::{SoftState, Unavailable, UserKey};
+use region_cache::{SoftState, Unavailable, UserKey};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use shard_client::calls;

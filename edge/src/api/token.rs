@@ -6,7 +6,7 @@ use std::sync::Arc;
 use axum::Json as Out;
 use axum::extract::{Request, State};
 use conversation::overload::Work;
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use wire::DeviceId;
 use wire::client::http::{StreamTokenRequest, StreamTokenResponse};
 use wire::command::Actor;

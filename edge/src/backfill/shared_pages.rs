@@ -7,7 +7,7 @@
 
 use std::sync::Arc;
 
-use regional::PageKey;
+use region_cache::PageKey;
 use tokio::sync::watch;
 use wire::command::{Answer, Query, Refusal};
 use wire::stream::FromOwner;

@@ -13,7 +13,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use runtime::Tasks;
+use tasks::Tasks;
 use tokio::time::Instant;
 
 use super::client::Client;

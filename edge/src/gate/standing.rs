@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::StatusCode;
-use runtime::clock::unix_ms;
 use shard_client::calls;
+use tasks::clock::unix_ms;
 use wire::client::close;
 use wire::command::Refusal;
 use wire::service::CallHead;

@@ -9,8 +9,8 @@ use std::fmt;
 use ring::aead::{AES_256_GCM, Aad, LessSafeKey, NONCE_LEN, Nonce, UnboundKey};
 use ring::hkdf::{HKDF_SHA256, Prk, Salt};
 use ring::rand::{SecureRandom as _, SystemRandom};
-use runtime::clock::unix_time;
 use rustls::server::ProducesTickets;
+use tasks::clock::unix_time;
 
 /// A ticket is good for so long.
 const LIFETIME_S: u32 = 12 * 3_600;

@@ -4,12 +4,12 @@
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
 
-use runtime::clock::unix_time;
 use rustls::crypto::ring::default_provider;
 use rustls::server::NoServerSessionStorage;
 use rustls::{HandshakeKind, ServerConfig, version};
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tasks::clock::unix_time;
 use tokio_rustls::TlsAcceptor;
 
 use super::tickets::{SECRET_BYTES_MIN, SECRETS_MAX, Tickets};

@@ -11,7 +11,7 @@ use std::time::Duration;
 use conversation::presence::hub::{News, StreamId};
 use conversation::presence::{Hub, Presence, Privacy, Subscription};
 use mesh::{Channel, Mesh, Receiver, Sender};
-use runtime::Tasks;
+use tasks::Tasks;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 use topology::World;

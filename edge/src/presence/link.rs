@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::{Membership, Mesh, Receiver, Sender};
-use runtime::Backoff;
+use tasks::Backoff;
 use tokio::sync::{Notify, watch};
 use wire::presence::{Presence, Privacy};
 use wire::stream::{FromPresenceHub, Purpose, ToPresenceHub};

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use auth::{RESUME_TTL_S, ResumeTicket};
 use conversation::presence::TenantUser;
 use conversation::presence::devices::COME_MS;
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use wire::presence::DevicePresence;
 use wire::{TenantId, UserId};
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use regional::{SessionEntry, SoftState, Unavailable};
+use region_cache::{SessionEntry, SoftState, Unavailable};
 use tokio::time::MissedTickBehavior;
 use wire::ZoneId;
 

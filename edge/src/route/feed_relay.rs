@@ -9,8 +9,8 @@ use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use mesh::Sender;
-use runtime::Backoff;
 use shard_client::OwnerView;
+use tasks::Backoff;
 use tokio::sync::watch;
 use wire::NodeId;
 use wire::stream::{FromOwner, Purpose, ToOwner};

@@ -14,8 +14,8 @@ use std::time::{Duration, Instant};
 
 use conversation::overload::Work;
 use mesh::{Mesh, Receiver, Sender};
-use runtime::Backoff;
 use shard_client::{OwnerView, connect};
+use tasks::Backoff;
 use tokio::sync::{Notify, watch};
 use wire::command::{Answer, Refusal};
 use wire::stream::{FromOwner, StreamEnd, ToOwner};

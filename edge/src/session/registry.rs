@@ -1,10 +1,10 @@
 //! All sessions of this edge: to look at their clocks, to drain them, to count them.
 
-use runtime::clock::unix_ms;
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
+use tasks::clock::unix_ms;
 
 use conversation::overload::Work;
 use tokio::time::Instant;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use conversation::delivery::Settling;
 use conversation::overload::Work;
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use wire::client::event::{AckPayload, PongPayload, ReceiptKind, TokenRenewedPayload};
 use wire::client::request::RequestBody;
 use wire::client::{Request, RequestError};

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use auth::ResumeTicket;
 use conversation::delivery::Settling;
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use wire::client::request::SyncAfter;
 use wire::command::Refusal;
 use wire::presence::DevicePresence;

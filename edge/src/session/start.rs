@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::{Settling, StartAt};
-use runtime::clock::unix_ms;
+use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::client::event::{Hello, HelloLimits};
 use wire::command::{Answer, InboxLine, Query, Refusal};

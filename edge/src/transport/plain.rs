@@ -20,8 +20,8 @@ use std::time::Duration;
 
 use conversation::delivery::Settling;
 use conversation::delivery::cursor::{CLOCKS_DIFFER_MS, ChangeAt, Cursor, Tracker};
-use runtime::clock::unix_ms;
 use serde::Deserialize;
+use tasks::clock::unix_ms;
 use tokio::sync::OwnedSemaphorePermit;
 use wire::client::close;
 use wire::client::request::PresenceChoice;

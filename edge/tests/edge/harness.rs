@@ -8,7 +8,7 @@ use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
 use hearth_edge::{Edge, EdgeOptions, Limits, Proxies, Site, Tls};
 use mesh::{Mesh, MeshCa, MeshOptions};
 use net::{Net, OsNet};
-use regional::Regional;
+use region_cache::Regional;
 use topology::World;
 use wire::change::Role;
 use wire::command::{Actor, Answer, Draft, UserCommand};

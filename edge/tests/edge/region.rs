@@ -130,9 +130,9 @@ async fn an_edge_whose_region_has_no_redis_any_more_serves_as_before() {
     let bench = Bench::start().await;
     let nobody = std::collections::BTreeMap::from([(
         wire::ZoneId(1),
-        regional::RedisOptions { servers: vec!["127.0.0.1:1".into()], ..Default::default() },
+        region_cache::RedisOptions { servers: vec!["127.0.0.1:1".into()], ..Default::default() },
     )]);
-    let away = regional::Regional::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
+    let away = region_cache::Regional::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
     let (edge, _mesh) = bench.another_edge_with(&away).await;
     let tea = bench.group("ann", &["bob"]);
     let (ann, bob) = (bench.token_for("ann", "phone"), bench.token("bob"));

@@ -12,7 +12,7 @@ use core_region::{Consumers, Core, CoreOptions, InboxNotifier};
 use edge::{Edge, EdgeOptions, Site};
 use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;
-use regional::Regional;
+use region_cache::Regional;
 use store::Store;
 use topology::World;
 use wire::version::Features;

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::path::Path;
 
-use ::regional::{RedisOptions, RedisTls, Regional};
 use anyhow::{Context as _, bail};
+use region_cache::{RedisOptions, RedisTls, Regional};
 use topology::World;
 use wire::{RegionId, ZoneId};
 

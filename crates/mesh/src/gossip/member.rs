@@ -2,8 +2,8 @@
 
 use std::net::SocketAddr;
 
-use runtime::clock;
 use serde::{Deserialize, Serialize};
+use tasks::clock;
 use wire::NodeId;
 
 use crate::incarnation;

@@ -11,9 +11,9 @@ use axum::response::{IntoResponse, Redirect, Response, Sse};
 use axum::routing::{get, post};
 use axum::{Json, Router};
 use futures_util::StreamExt as _;
-use runtime::clock::unix_time;
 use serde::Deserialize;
 use serde_json::json;
+use tasks::clock::unix_time;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 

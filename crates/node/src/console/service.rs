@@ -6,9 +6,9 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use runtime::Tasks;
-use runtime::clock::unix_ms;
 use serde_json::{Value, json};
+use tasks::Tasks;
+use tasks::clock::unix_ms;
 use tokio::time::{Instant, timeout_at};
 use topology::World;
 use wire::NodeId;
@@ -42,7 +42,7 @@ pub struct ConsoleOptions {
     pub recorder: Option<Arc<Recorder>>,
     /// What orders must show as Bearer; none: it takes no orders.
     pub secret: Option<String>,
-    pub page: assets::Bundle,
+    pub page: static_files::Bundle,
     /// Orders run there, so that they outlive the request that gave them.
     pub tasks: Tasks,
 }

@@ -11,8 +11,8 @@ use futures_util::stream;
 use http::header::CACHE_CONTROL;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use rand::Rng as _;
-use runtime::clock::unix_ms;
 use serde::Deserialize;
+use tasks::clock::unix_ms;
 use wire::client::request::PresenceChoice;
 
 use super::{Next, Reader, text};

@@ -10,7 +10,7 @@ use anyhow::{Context as _, bail};
 use auth::{DevIssuer, Keys, Verifier};
 use mesh::Identity;
 use net::{ConditionedNet, Conditions, Net};
-use regional::{RedisOptions, Regional};
+use region_cache::{RedisOptions, Regional};
 use store::embedded::{Embedded, EmbeddedOptions, OpenReport};
 use topology::World;
 use wire::{NodeId, RegionId, ZoneId};

@@ -1,0 +1,280 @@
+//! The soft state in this process: for `hearth up`, for the simulator, and for zones without a
+//! server.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::num::NonZeroUsize;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use bytes::Bytes;
+use lru::LruCache;
+use tasks::clock::unix_time;
+use wire::{ConversationId, DeviceId, TenantId, UserId};
+
+use crate::contract::{
+    Beat, Charge, Device, EdgeRun, LONGEST_WAIT, PAGE_BYTES_MAX, PAGE_TTL, PAGES_MAX, PageKey,
+    RUN_TTL, SEEN_DEVICES_MAX, SEEN_TTL, SESSION_TTL, SESSIONS_MAX, SessionEntry, SoftState,
+    Unavailable, UserKey,
+};
+
+/// Users whose devices are remembered. Full: those that were seen first are forgotten.
+const SEEN_USERS: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
+/// Buckets. Full: those that were used first are forgotten, which is as if they were full.
+const BUCKETS: NonZeroUsize = NonZeroUsize::new(100_000).expect("not zero");
+/// Pages of all conversations. Full: those of the conversation that was read first are forgotten.
+const ALL_PAGES_BYTES: usize = 32 * 1024 * 1024;
+
+/// See the module.
+pub struct InProcess(Mutex<State>);
+
+struct State {
+    /// The clock of the process may jump, and in the simulator each edge has its own. Time goes on
+    /// from the latest that was seen.
+    now: Duration,
+    /// With the time at which each ends.
+    sessions: BTreeMap<UserKey, BTreeMap<SessionEntry, Duration>>,
+    seen: LruCache<UserKey, BTreeMap<Option<DeviceId>, Duration>>,
+    /// When everything that was taken is paid for.
+    buckets: LruCache<BucketKey, Duration>,
+    runs: BTreeMap<EdgeRun, Duration>,
+    /// Sessions that runs are to end.
+    orders: BTreeMap<EdgeRun, Vec<u64>>,
+    pages: LruCache<(TenantId, ConversationId), Pages>,
+    pages_bytes: usize,
+}
+
+type BucketKey = (TenantId, Option<UserId>, &'static str);
+
+/// Those of one conversation.
+struct Pages {
+    until: Duration,
+    pages: BTreeMap<String, Bytes>,
+}
+
+impl Pages {
+    fn bytes(&self) -> usize {
+        self.pages.values().map(Bytes::len).sum()
+    }
+}
+
+impl Default for InProcess {
+    fn default() -> Self {
+        Self(Mutex::new(State {
+            now: Duration::ZERO,
+            sessions: BTreeMap::new(),
+            seen: LruCache::new(SEEN_USERS),
+            buckets: LruCache::new(BUCKETS),
+            runs: BTreeMap::new(),
+            orders: BTreeMap::new(),
+            pages: LruCache::unbounded(),
+            pages_bytes: 0,
+        }))
+    }
+}
+
+fn millis(time: Duration) -> u64 {
+    u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+impl InProcess {
+    fn state(&self) -> MutexGuard<'_, State> {
+        let mut state = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        state.now = state.now.max(unix_time());
+        state
+    }
+}
+
+impl State {
+    fn keep(&mut self, session: &SessionEntry) {
+        self.note_seen(session);
+        let ends = self.now + SESSION_TTL;
+        let sessions = self.sessions.entry(session.user.clone()).or_default();
+        sessions.insert(session.clone(), ends);
+        if sessions.len() > SESSIONS_MAX {
+            let first = sessions.iter().min_by_key(|(_, ends)| **ends);
+            if let Some(first) = first.map(|(session, _)| session.clone()) {
+                sessions.remove(&first);
+            }
+        }
+    }
+
+    fn note_seen(&mut self, session: &SessionEntry) {
+        let now = self.now;
+        let devices = self.seen.get_or_insert_mut(session.user.clone(), BTreeMap::new);
+        devices.insert(session.device.clone(), now);
+        if devices.len() > SEEN_DEVICES_MAX {
+            let first = devices.iter().min_by_key(|(_, seen)| **seen);
+            if let Some(first) = first.map(|(device, _)| device.clone()) {
+                devices.remove(&first);
+            }
+        }
+    }
+
+    fn open_sessions(&mut self, user: &UserKey) -> Vec<SessionEntry> {
+        let now = self.now;
+        let sessions = self.sessions.get(user).into_iter().flatten();
+        sessions.filter(|(_, ends)| **ends > now).map(|(session, _)| session.clone()).collect()
+    }
+
+    fn seen_devices(&self, user: &UserKey) -> Vec<(Option<DeviceId>, Duration)> {
+        let seen = self.seen.peek(user).into_iter().flatten();
+        let recent = seen.filter(|(_, seen)| **seen + SEEN_TTL > self.now);
+        recent.map(|(device, seen)| (device.clone(), *seen)).collect()
+    }
+
+    fn charge(&mut self, charge: &Charge) -> Duration {
+        let Charge { tenant, user, kind, cost, burst } = charge;
+        let now = self.now;
+        let key = (tenant.clone(), user.clone(), *kind);
+        let paid = self.buckets.get_or_insert_mut(key, || now);
+        let room = now + *burst;
+        *paid = ((*paid).max(now) + *cost).min(room + LONGEST_WAIT);
+        paid.saturating_sub(room)
+    }
+
+    /// Forgets what has ended.
+    fn tidy(&mut self) {
+        let now = self.now;
+        self.runs.retain(|_, ends| *ends > now);
+        self.orders.retain(|run, _| self.runs.contains_key(run));
+        self.sessions.retain(|_, sessions| {
+            sessions.retain(|_, ends| *ends > now);
+            !sessions.is_empty()
+        });
+        while self.pages.peek_lru().is_some_and(|(_, pages)| pages.until <= now) {
+            self.drop_oldest_pages();
+        }
+    }
+
+    fn drop_oldest_pages(&mut self) {
+        let dropped = self.pages.pop_lru().map_or(0, |(_, pages)| pages.bytes());
+        self.pages_bytes = self.pages_bytes.saturating_sub(dropped);
+    }
+}
+
+#[async_trait]
+impl SoftState for InProcess {
+    async fn beat(&self, run: &EdgeRun) -> Result<Beat, Unavailable> {
+        let mut state = self.state();
+        let ends = state.now + RUN_TTL;
+        state.runs.insert(run.clone(), ends);
+        state.tidy();
+        let end = state.orders.remove(run).unwrap_or_default();
+        Ok(Beat { living: state.runs.keys().cloned().collect::<BTreeSet<_>>(), end })
+    }
+
+    async fn end_session(&self, run: &EdgeRun, number: u64) -> Result<(), Unavailable> {
+        let mut state = self.state();
+        if state.runs.contains_key(run) {
+            state.orders.entry(run.clone()).or_default().push(number);
+        }
+        Ok(())
+    }
+
+    async fn admit(
+        &self,
+        session: &SessionEntry,
+        most: u32,
+        living: &BTreeSet<EdgeRun>,
+    ) -> Result<bool, Unavailable> {
+        let mut state = self.state();
+        let counts = |other: &&SessionEntry| {
+            *other != session
+                && other.device_type == session.device_type
+                && living.contains(&other.run)
+        };
+        let others = state.open_sessions(&session.user).iter().filter(counts).count();
+        let is_admitted = others < most as usize;
+        if is_admitted {
+            state.keep(session);
+        }
+        Ok(is_admitted)
+    }
+
+    async fn keep(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        let mut state = self.state();
+        sessions.iter().for_each(|session| state.keep(session));
+        Ok(())
+    }
+
+    async fn forget(&self, sessions: &[SessionEntry]) -> Result<(), Unavailable> {
+        let mut state = self.state();
+        for session in sessions {
+            let now = state.now;
+            let devices = state.seen.get_mut(&session.user);
+            if let Some(seen) = devices.and_then(|devices| devices.get_mut(&session.device)) {
+                *seen = now;
+            }
+            if let Some(known) = state.sessions.get_mut(&session.user) {
+                known.remove(session);
+            }
+        }
+        Ok(())
+    }
+
+    async fn sessions(&self, user: &UserKey) -> Result<Vec<SessionEntry>, Unavailable> {
+        Ok(self.state().open_sessions(user))
+    }
+
+    async fn devices(&self, user: &UserKey) -> Result<Vec<Device>, Unavailable> {
+        let seen = self.state().seen_devices(user).into_iter();
+        let named = seen.filter_map(|(device, seen)| {
+            Some(Device { device: device?, last_seen_ms: millis(seen) })
+        });
+        let mut devices: Vec<_> = named.collect();
+        devices.sort_by_key(|device| std::cmp::Reverse(device.last_seen_ms));
+        Ok(devices)
+    }
+
+    async fn forget_device(&self, user: &UserKey, device: &DeviceId) -> Result<(), Unavailable> {
+        if let Some(devices) = self.state().seen.peek_mut(user) {
+            devices.remove(&Some(device.clone()));
+        }
+        Ok(())
+    }
+
+    async fn last_seen(&self, users: &[UserKey]) -> Result<Vec<Option<u64>>, Unavailable> {
+        let state = self.state();
+        let last = |user| state.seen_devices(user).into_iter().map(|(_, seen)| millis(seen)).max();
+        Ok(users.iter().map(last).collect())
+    }
+
+    async fn charge(&self, charges: &[Charge]) -> Result<Vec<Duration>, Unavailable> {
+        let mut state = self.state();
+        Ok(charges.iter().map(|charge| state.charge(charge)).collect())
+    }
+
+    async fn page(&self, key: &PageKey) -> Result<Option<Bytes>, Unavailable> {
+        let mut state = self.state();
+        let now = state.now;
+        let pages = state.pages.get(&(key.tenant.clone(), key.conversation));
+        let pages = pages.filter(|pages| pages.until > now);
+        Ok(pages.and_then(|pages| pages.pages.get(&key.page).cloned()))
+    }
+
+    async fn keep_page(&self, key: &PageKey, page: Bytes) -> Result<(), Unavailable> {
+        if page.len() > PAGE_BYTES_MAX {
+            return Ok(());
+        }
+        let mut state = self.state();
+        let now = state.now;
+        let place = (key.tenant.clone(), key.conversation);
+        let known = state.pages.pop(&place);
+        let before = known.as_ref().map_or(0, Pages::bytes);
+        let is_good = |known: &Pages| {
+            known.until > now
+                && (known.pages.len() < PAGES_MAX || known.pages.contains_key(&key.page))
+        };
+        let mut pages = known
+            .filter(is_good)
+            .unwrap_or_else(|| Pages { until: now + PAGE_TTL, pages: BTreeMap::new() });
+        pages.pages.insert(key.page.clone(), page);
+        state.pages_bytes = state.pages_bytes.saturating_sub(before) + pages.bytes();
+        state.pages.put(place, pages);
+        while state.pages_bytes > ALL_PAGES_BYTES {
+            state.drop_oldest_pages();
+        }
+        Ok(())
+    }
+}

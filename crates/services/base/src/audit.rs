@@ -1,0 +1,46 @@
+//! A tenant's audit stream: who did what, and when. Every service may write to it, and moderation
+//! serves it. An entry never holds the text of a message, a secret or a URL.
+
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use wire::command::{Actor, Refusal};
+use wire::{TenantId, UserId};
+
+use crate::journal::{EntryId, Journal};
+use crate::site::Site;
+
+const JOURNAL: &str = "audit";
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Entry {
+    pub ts_ms: u64,
+    /// None: an automatic rule.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub by: Option<UserId>,
+    /// A noun and a verb, such as `user.suspend`.
+    pub action: String,
+    /// An object with the ids that the action concerns.
+    pub detail: Value,
+}
+
+/// Records what a user has just done.
+pub async fn record(site: &Site, by: &Actor, action: &str, detail: Value) -> Result<(), Refusal> {
+    let (ts_ms, action) = (tasks::clock::unix_ms(), action.to_owned());
+    append(site, &by.tenant, &Entry { ts_ms, by: Some(by.user.clone()), action, detail }).await
+}
+
+/// Records an entry. An equal entry stands once, so a consumer may repeat it.
+pub async fn append(site: &Site, tenant: &TenantId, entry: &Entry) -> Result<(), Refusal> {
+    let name = serde_json::to_string(entry).expect("plain data in memory always serializes");
+    Box::pin(Journal::new(site, tenant, JOURNAL).append(entry.ts_ms, &name, entry)).await.map(drop)
+}
+
+/// See [`Journal::page`].
+pub async fn page(
+    site: &Site,
+    tenant: &TenantId,
+    after: Option<&EntryId>,
+    limit: u16,
+) -> Result<Vec<(EntryId, Entry)>, Refusal> {
+    Journal::new(site, tenant, JOURNAL).page(after, limit).await
+}

@@ -1,0 +1,222 @@
+//! The only way out over HTTP. A zone's data goes only to the hosts listed for that zone. A URL that a
+//! user chose leads only to public addresses (SSRF). It follows no redirect and uses no proxy.
+
+mod connector;
+mod rules;
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, OnceLock};
+use std::time::{Duration, UNIX_EPOCH};
+
+use bytes::Bytes;
+use http::header::{RETRY_AFTER, USER_AGENT};
+use http::{HeaderMap, HeaderValue, Request, Response, Uri};
+use http_body_util::{BodyExt as _, Full, Limited};
+pub use hyper::body::Incoming;
+use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
+use hyper_util::rt::{TokioExecutor, TokioTimer};
+use ipnet::IpNet;
+use net::Net;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+use rustls::{ClientConfig, RootCertStore};
+use serde::Deserialize;
+use topology::World;
+use wire::command::Refusal;
+use wire::{ErrorCode, ZoneId};
+
+use self::connector::Connector;
+use crate::StartError;
+
+const TIMEOUT: Duration = Duration::from_secs(15);
+const BODY_BYTES_MAX: usize = 4 * 1024 * 1024;
+/// Of the answer from a host that a user chose.
+const USER_BODY_BYTES_MAX: usize = 64 * 1024;
+const IDLE_CONNECTIONS_PER_HOST: usize = 32;
+
+type Client = hyper_util::client::legacy::Client<HttpsConnector<Connector>, Full<Bytes>>;
+
+/// The section `[egress]`.
+#[derive(Clone, Debug, Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Config {
+    /// Private networks that users' URLs may reach, also without TLS.
+    pub allow: Option<Vec<IpNet>>,
+    /// Authorities beside the system's, PEM.
+    pub ca_files: Vec<PathBuf>,
+    /// By zone, the only hosts that get its data: `host` or `*.domain`. A zone left out: any host.
+    pub zones: BTreeMap<String, Vec<String>>,
+}
+
+/// Who chose a URL.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Chosen {
+    /// A webhook, a push endpoint.
+    ByUser,
+    /// It stands in the configuration, and may be private.
+    ByOperator,
+}
+
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum EgressError {
+    /// A rule forbids it. Nothing was sent.
+    #[error(transparent)]
+    Refused(#[from] Refusal),
+    /// The request may have arrived.
+    #[error("{0}")]
+    Failed(String),
+}
+
+/// Cheap to clone.
+#[derive(Clone)]
+pub struct Egress(Arc<Shared>);
+
+struct Shared {
+    net: Arc<dyn Net>,
+    allow: Arc<[IpNet]>,
+    zones: BTreeMap<ZoneId, Vec<String>>,
+    authorities: Vec<CertificateDer<'static>>,
+    /// One for each [`Chosen`], so that no user's request takes an operator's connection.
+    clients: [OnceLock<Client>; 2],
+}
+
+impl Egress {
+    /// # Errors
+    /// When the world lacks a zone, or a file of authorities cannot be read.
+    pub fn new(
+        config: Config,
+        config_dir: &Path,
+        world: &World,
+        net: Arc<dyn Net>,
+    ) -> Result<Self, StartError> {
+        let mut zones = BTreeMap::new();
+        for (name, hosts) in config.zones {
+            let zone = world.zones.iter().find(|zone| zone.name == name);
+            let zone =
+                zone.ok_or_else(|| StartError(format!("the world has no zone \"{name}\"")))?;
+            zones.insert(zone.id, hosts);
+        }
+        let mut authorities = Vec::new();
+        for file in config.ca_files.iter().map(|file| config_dir.join(file)) {
+            let read: Result<Vec<_>, _> =
+                CertificateDer::pem_file_iter(&file).and_then(Iterator::collect);
+            authorities
+                .extend(read.map_err(|why| StartError(format!("{}: {why}", file.display())))?);
+        }
+        let allow = config.allow.unwrap_or_default().into();
+        Ok(Self(Arc::new(Shared { net, allow, zones, authorities, clients: Default::default() })))
+    }
+
+    /// Sends a request and reads the answer, within 15 s. An oversized body from a user's host reads
+    /// as empty.
+    ///
+    /// # Errors
+    /// See [`EgressError`]. No HTTP status is an error.
+    pub async fn send(
+        &self,
+        zone: ZoneId,
+        chosen: Chosen,
+        request: Request<Bytes>,
+    ) -> Result<Response<Bytes>, EgressError> {
+        let exchange = async {
+            let (head, body) = self.stream(zone, chosen, request).await?.into_parts();
+            let body = match chosen {
+                Chosen::ByUser => {
+                    Limited::new(body, USER_BODY_BYTES_MAX).collect().await.unwrap_or_default()
+                }
+                Chosen::ByOperator => {
+                    Limited::new(body, BODY_BYTES_MAX).collect().await.map_err(|it| failed(&*it))?
+                }
+            };
+            Ok(Response::from_parts(head, body.to_bytes()))
+        };
+        let answer = tokio::time::timeout(TIMEOUT, exchange).await;
+        answer.map_err(|_| EgressError::Failed("no answer in time".into()))?
+    }
+
+    /// As [`Egress::send`], but the caller sets the deadline and reads the body.
+    pub async fn stream(
+        &self,
+        zone: ZoneId,
+        chosen: Chosen,
+        mut request: Request<Bytes>,
+    ) -> Result<Response<Incoming>, EgressError> {
+        self.check_host(zone, rules::target(request.uri())?.0)?;
+        request.headers_mut().entry(USER_AGENT).or_insert(HeaderValue::from_static("hearth"));
+        self.client(chosen).request(request.map(Full::new)).await.map_err(|error| failed(&error))
+    }
+
+    /// Tells a user early that their URL will be refused. A name that does not resolve now passes:
+    /// every connection is checked again.
+    ///
+    /// # Errors
+    /// `bad_request` or `residency_denied`.
+    pub async fn check(&self, zone: ZoneId, chosen: Chosen, url: &Uri) -> Result<(), Refusal> {
+        self.check_host(zone, rules::target(url)?.0)?;
+        self.connector(chosen).resolve(url).await.map(drop)
+    }
+
+    /// The zone's rule alone, for connections that are not HTTP.
+    ///
+    /// # Errors
+    /// `residency_denied`; the log keeps the evidence.
+    pub fn check_host(&self, zone: ZoneId, host: &str) -> Result<(), Refusal> {
+        if self.0.zones.get(&zone).is_none_or(|hosts| rules::lists(hosts, host)) {
+            return Ok(());
+        }
+        tracing::warn!(target: "hearth::residency", evidence = "refused", zone = zone.0, host, "egress to a host outside the zone was refused");
+        Err(Refusal::new(ErrorCode::ResidencyDenied, "the tenant's zone does not allow this host"))
+    }
+
+    /// Trusts the system's authorities and those of `ca_files`.
+    #[must_use]
+    pub fn tls(&self) -> ClientConfig {
+        let mut roots = RootCertStore::empty();
+        roots.add_parsable_certificates(rustls_native_certs::load_native_certs().certs);
+        roots.add_parsable_certificates(self.0.authorities.iter().cloned());
+        ClientConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+            .with_safe_default_protocol_versions()
+            .expect("ring has them")
+            .with_root_certificates(roots)
+            .with_no_client_auth()
+    }
+
+    fn connector(&self, chosen: Chosen) -> Connector {
+        let allow = (chosen == Chosen::ByUser).then(|| self.0.allow.clone());
+        Connector { net: self.0.net.clone(), allow }
+    }
+
+    fn client(&self, chosen: Chosen) -> &Client {
+        self.0.clients[chosen as usize].get_or_init(|| {
+            let https = HttpsConnectorBuilder::new().with_tls_config(self.tls()).https_or_http();
+            hyper_util::client::legacy::Client::builder(TokioExecutor::new())
+                .timer(TokioTimer::new())
+                .http2_keep_alive_interval(TIMEOUT / 3)
+                .http2_keep_alive_timeout(TIMEOUT / 3)
+                .pool_timer(TokioTimer::new())
+                .pool_max_idle_per_host(IDLE_CONNECTIONS_PER_HOST)
+                .build(https.enable_all_versions().wrap_connector(self.connector(chosen)))
+        })
+    }
+}
+
+/// The root cause, which may be the connector's refusal.
+fn failed(error: &(dyn std::error::Error + 'static)) -> EgressError {
+    match (error.downcast_ref::<Refusal>(), error.source()) {
+        (Some(refusal), _) => EgressError::Refused(refusal.clone()),
+        (None, Some(source)) => failed(source),
+        (None, None) => EgressError::Failed(error.to_string()),
+    }
+}
+
+/// The header `Retry-After`, seconds or a date (RFC 9110, 10.2.3). At most a day.
+#[must_use]
+pub fn retry_after(headers: &HeaderMap) -> Option<Duration> {
+    let text = headers.get(RETRY_AFTER)?.to_str().ok()?;
+    let wait = text.parse().map(Duration::from_secs).ok().or_else(|| {
+        let at = httpdate::parse_http_date(text).ok()?.duration_since(UNIX_EPOCH).ok()?;
+        Some(at.saturating_sub(tasks::clock::unix_time()))
+    });
+    Some(wait?.min(Duration::from_secs(24 * 3_600)))
+}

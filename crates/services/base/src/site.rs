@@ -1,0 +1,184 @@
+//! The node around a service.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use core_region::Followed;
+use futures_util::stream::BoxStream;
+use mesh::Mesh;
+use net::Net;
+use shard_client::calls::{self, Body, Response};
+use store::Store;
+use tasks::{Backoff, Tasks};
+use topology::World;
+use wire::change::{Change, Event};
+use wire::command::{Actor, Answer, Command, Query, Refusal};
+use wire::service::CallHead;
+use wire::{ConversationId, ErrorCode, NodeId, Position, ShardId, TenantId, UserId, ZoneId};
+
+use crate::cache::Cache;
+use crate::call::Reply;
+use crate::egress::Egress;
+use crate::owners::{ANSWER_TIMEOUT, Owners, unavailable};
+use crate::table::Table;
+
+/// Conversations whose tenant is remembered.
+const TENANTS_MAX: usize = 65_536;
+
+/// See the fields of [`Site`].
+pub struct SiteOptions {
+    pub world: Arc<World>,
+    pub mesh: Mesh,
+    pub store: Arc<dyn Store>,
+    pub net: Arc<dyn Net>,
+    pub egress: Egress,
+    pub dir: PathBuf,
+    pub config_dir: PathBuf,
+}
+
+/// What all services of a node share. Cheap to clone.
+#[derive(Clone)]
+pub struct Site {
+    pub world: Arc<World>,
+    pub node: NodeId,
+    pub store: Arc<dyn Store>,
+    pub net: Arc<dyn Net>,
+    /// They stop with the node.
+    pub tasks: Tasks,
+    pub egress: Egress,
+    /// For the files of services. It may not exist yet, and other nodes of the region may share it.
+    pub dir: PathBuf,
+    /// Paths in the configuration are relative to it.
+    pub config_dir: PathBuf,
+    pub(crate) mesh: Mesh,
+    owners: Arc<Owners>,
+    tenants: Arc<Cache<ConversationId, TenantId>>,
+}
+
+impl Site {
+    /// Call it inside the node's runtime.
+    #[must_use]
+    pub fn new(options: SiteOptions) -> Self {
+        let SiteOptions { world, mesh, store, net, egress, dir, config_dir } = options;
+        let (node, tasks) = (mesh.node().clone(), Tasks::new("services"));
+        let owners = Arc::new(Owners::new(world.clone(), mesh.clone(), tasks.clone()));
+        let tenants = Arc::new(Cache::new(TENANTS_MAX, Duration::MAX));
+        Self { world, node, store, net, tasks, egress, dir, config_dir, mesh, owners, tenants }
+    }
+
+    /// Sends a command to the conversation's owner. Dropped, it may still be committed.
+    ///
+    /// # Errors
+    /// The owner's refusal. `home_unavailable` after 10 s: the outcome is unknown.
+    pub async fn command(
+        &self,
+        conversation: ConversationId,
+        actor: Actor,
+        command: impl Into<Command>,
+    ) -> Result<Answer, Refusal> {
+        self.owners.command(conversation, actor, command.into()).await
+    }
+
+    /// Asks the conversation's owner. Without an actor it checks neither tenant nor membership.
+    ///
+    /// # Errors
+    /// As [`Site::command`].
+    pub async fn query(
+        &self,
+        conversation: ConversationId,
+        actor: Option<Actor>,
+        query: Query,
+    ) -> Result<Answer, Refusal> {
+        self.owners.query(conversation, actor, query).await
+    }
+
+    /// Calls a service, here or at another node.
+    ///
+    /// # Errors
+    /// See [`calls::call`].
+    pub async fn call(&self, head: CallHead, body: Body) -> Result<Reply, Refusal> {
+        let Response { status, headers, body } =
+            Box::pin(calls::call(&self.world, &self.mesh, head, body)).await?;
+        Ok(Reply { status, headers, body })
+    }
+
+    /// The committed frames of any shard of a zone of this region: see [`core_region::follow`]. The
+    /// stream ends only when the node stops.
+    #[must_use]
+    pub fn follow(&self, shard: ShardId, from: Option<Position>) -> BoxStream<'static, Followed> {
+        core_region::follow(self.store.clone(), shard, from, &self.tasks)
+    }
+
+    /// The table that belongs to a zone and to no tenant.
+    pub(crate) fn zone_table(&self, zone: ZoneId) -> Table {
+        let id = self.world.zone_table_id(zone);
+        Table::new(self.owners.clone(), id, shard_client::system_actor(), "zone")
+    }
+
+    /// A tenant's table of this name. It exists from its first write.
+    #[must_use]
+    pub fn table(&self, tenant: &TenantId, name: &str) -> Table {
+        let actor = Actor { tenant: tenant.clone(), ..shard_client::system_actor() };
+        Table::new(self.owners.clone(), self.world.table_id(tenant, name), actor, name)
+    }
+
+    /// The table in a user's own stream. All services share it, each under a prefix.
+    #[must_use]
+    pub fn user_table(&self, tenant: &TenantId, user: &UserId) -> Table {
+        let actor = Actor { tenant: tenant.clone(), user: user.clone(), device: None };
+        Table::new(self.owners.clone(), self.world.user_stream_id(tenant, user), actor, "")
+    }
+
+    /// Parses an id that a client gave. Only the conversation's owner knows its tenant and members.
+    ///
+    /// # Errors
+    /// `not_found` unless it can be a chat in the tenant's zone.
+    pub fn conversation(&self, tenant: &TenantId, text: &str) -> Result<ConversationId, Refusal> {
+        let zone = self.world.tenancy(tenant).map(|tenancy| tenancy.zone);
+        let id = text.parse::<ConversationId>().ok();
+        id.filter(|id| {
+            id.kind.is_chat() && Some(id.shard.zone) == zone && self.world.has_shard(&id.shard)
+        })
+        .ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such conversation"))
+    }
+
+    /// The tenant of a change. Not for `Listed`, `Blocked` or a move: their conversation may never
+    /// have been created.
+    ///
+    /// # Errors
+    /// `home_unavailable` when the conversation's rows cannot be read within 10 s.
+    pub async fn tenant_of(&self, change: &Change) -> Result<TenantId, Refusal> {
+        if let Event::Stored(stored) = &change.event {
+            return Ok(stored.tenant.clone());
+        }
+        if let Event::Created(created) = &change.event {
+            return self
+                .tenants
+                .get(change.conversation, async { Ok(created.tenant.clone()) })
+                .await;
+        }
+        self.tenant_of_chat(change.conversation).await
+    }
+
+    /// As [`Site::tenant_of`], for a conversation that is known to exist.
+    pub async fn tenant_of_chat(&self, id: ConversationId) -> Result<TenantId, Refusal> {
+        let load = async {
+            let read = Box::pin(self.read_tenant(id));
+            tokio::time::timeout(ANSWER_TIMEOUT, read).await.map_err(|_| unavailable())
+        };
+        self.tenants.get(id, load).await
+    }
+
+    /// Reads until the conversation's first change is projected.
+    async fn read_tenant(&self, id: ConversationId) -> TenantId {
+        let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
+        loop {
+            let rows = self.store.conversation(id).await.ok().flatten();
+            if let Some(facts) = rows.and_then(|rows| rows.facts) {
+                return facts.tenant;
+            }
+            backoff.pause().await;
+        }
+    }
+}

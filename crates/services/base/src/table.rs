@@ -1,0 +1,151 @@
+//! The durable state of a service: JSON values by key, committed in the shard log like messages.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use tasks::Backoff;
+use wire::change::Stored;
+use wire::command::{Actor, Answer, MeshCommand, Query, Refusal, TableWrite};
+use wire::{ConversationId, ErrorCode};
+
+use crate::owners::Owners;
+
+/// Tries of a conditional write that others keep overtaking.
+const UPDATE_TRIES: usize = 24;
+
+/// Every method asks the table's owner. A write that is dropped or times out may still happen.
+///
+/// # Errors
+/// Every method: `home_unavailable` after 10 s; `not_found` for a tenant that the world does not know.
+/// Writes: `too_large` past 128 KiB, `quota_exceeded` past 16,384 keys or 16 MiB.
+#[derive(Clone)]
+pub struct Table {
+    owners: Arc<Owners>,
+    id: Option<ConversationId>,
+    actor: Actor,
+    name: Arc<str>,
+}
+
+impl Table {
+    pub(crate) fn new(
+        owners: Arc<Owners>,
+        id: Option<ConversationId>,
+        actor: Actor,
+        name: &str,
+    ) -> Self {
+        Self { owners, id, actor, name: name.into() }
+    }
+
+    pub async fn get<T: DeserializeOwned>(&self, key: &str) -> Result<Option<T>, Refusal> {
+        self.entry(key).await?.as_ref().map(decode).transpose()
+    }
+
+    /// All entries whose keys begin so, in the order of keys.
+    pub async fn list<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<(String, T)>, Refusal> {
+        self.page(prefix, None, u16::MAX).await
+    }
+
+    /// As [`Table::list`], after a key. It gives fewer than `limit` only at the end.
+    pub async fn page<T: DeserializeOwned>(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: u16,
+    ) -> Result<Vec<(String, T)>, Refusal> {
+        let entries = self.entries(prefix, after, limit).await?;
+        entries.iter().map(|stored| Ok((stored.key.to_string(), decode(stored)?))).collect()
+    }
+
+    pub async fn put<T: Serialize>(&self, key: &str, value: &T) -> Result<(), Refusal> {
+        self.write(key, Some(encode(value)), None).await
+    }
+
+    pub async fn delete(&self, key: &str) -> Result<(), Refusal> {
+        self.write(key, None, None).await
+    }
+
+    /// Compare-and-swap; none stands for an absent entry. Returns the new value. `change` runs again
+    /// after a conflict. Across a takeover it may, rarely, see a value that already holds its effect.
+    pub async fn update<T: Serialize + DeserializeOwned>(
+        &self,
+        key: &str,
+        mut change: impl FnMut(Option<T>) -> Result<Option<T>, Refusal>,
+    ) -> Result<Option<T>, Refusal> {
+        let mut backoff = Backoff::new(Duration::from_millis(5), Duration::from_millis(500));
+        for _ in 0..UPDATE_TRIES {
+            let old = self.entry(key).await?;
+            let new = change(old.as_ref().map(decode).transpose()?)?;
+            let (etag, before) = old.map_or((0, None), |old| (old.etag, old.value));
+            let value = new.as_ref().map(encode);
+            if value == before {
+                return Ok(new);
+            }
+            match self.write(key, value, Some(etag)).await {
+                Err(refusal) if refusal.code == ErrorCode::Conflict => backoff.pause().await,
+                written => return written.map(|()| new),
+            }
+        }
+        Err(Refusal::new(ErrorCode::Overloaded, "too many change this at once; try again"))
+    }
+
+    async fn entry(&self, key: &str) -> Result<Option<Stored>, Refusal> {
+        Ok(self.entries(key, None, 1).await?.pop().filter(|stored| stored.key == key))
+    }
+
+    async fn entries(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        mut limit: u16,
+    ) -> Result<Vec<Stored>, Refusal> {
+        let mut all = Vec::<Stored>::new();
+        loop {
+            let after = all.last().map(|last| last.key.as_str()).or(after).map(Into::into);
+            let query = Query::Entries { prefix: prefix.into(), after, limit };
+            let answer = self.owners.query(self.id()?, Some(self.actor.clone()), query).await?;
+            let Answer::Entries { entries, has_more } = answer else { return Err(unreadable()) };
+            limit = limit.saturating_sub(u16::try_from(entries.len()).unwrap_or(u16::MAX));
+            all.extend(entries);
+            if !has_more || limit == 0 {
+                return Ok(all);
+            }
+        }
+    }
+
+    async fn write(
+        &self,
+        key: &str,
+        value: Option<Bytes>,
+        if_match: Option<u64>,
+    ) -> Result<(), Refusal> {
+        let (table, etag) = (self.name.as_ref().into(), rand::random::<u64>() | 1);
+        let write =
+            MeshCommand::Write(TableWrite { table, key: key.into(), value, etag, if_match });
+        self.owners.command(self.id()?, self.actor.clone(), write.into()).await.map(drop)
+    }
+
+    fn id(&self) -> Result<ConversationId, Refusal> {
+        self.id.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))
+    }
+}
+
+fn encode(value: &impl Serialize) -> Bytes {
+    serde_json::to_vec(value).expect("plain data in memory always serializes").into()
+}
+
+fn decode<T: DeserializeOwned>(stored: &Stored) -> Result<T, Refusal> {
+    serde_json::from_slice(stored.value.as_deref().unwrap_or_default()).map_err(|_| {
+        tracing::error!(tenant = %stored.tenant, table = %stored.table, "an entry cannot be read");
+        unreadable()
+    })
+}
+
+fn unreadable() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "an entry cannot be read")
+}

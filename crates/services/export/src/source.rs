@@ -1,0 +1,188 @@
+//! Reads all shards of a zone from the store into one stream of batches.
+//!
+//! A conversation that moves has changes in two logs. The reader of the new shard waits at
+//! `MovedIn` until the reader of the old one has passed `MovedOut`. Two readers never wait for each
+//! other: each `MovedOut` was committed before its `MovedIn`.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroUsize;
+use std::sync::Arc;
+use std::time::Duration;
+
+use async_trait::async_trait;
+use futures_util::future::select_all;
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use lru::LruCache;
+use serde::{Deserialize, Serialize};
+use service::{Followed, follow};
+use store::Store;
+use tasks::{Backoff, Tasks, retry};
+use tokio::sync::{mpsc, watch};
+use topology::World;
+use wire::change::{Change, Event, Recorded};
+use wire::{ConversationId, Position, ShardId, TenantId, ZoneId};
+
+use crate::cursors::Cursors;
+use crate::record::Record;
+
+/// Batches that wait for the sink. Full: no log is read.
+const BATCHES_AHEAD_MAX: usize = 256;
+/// Conversations of a shard whose tenant is remembered. Full: the longest unused one is forgotten.
+const TENANTS_CACHED: NonZeroUsize = NonZeroUsize::new(16_384).expect("it is not 0");
+const LOOKUP_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(2));
+/// A change that is not projected by then may be void after a failover: the log is read again.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// The records of one frame; often none.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Batch {
+    pub(crate) shard: ShardId,
+    /// The place behind the frame.
+    pub(crate) cursor: Position,
+    pub(crate) records: Vec<Record>,
+}
+
+/// Why the log cannot be read now. Nothing has changed.
+#[derive(Debug, thiserror::Error)]
+#[error("{0}")]
+pub struct SourceError(pub String);
+
+/// Where an export gets the log of its zone.
+#[async_trait]
+pub trait Source: Send + Sync {
+    /// Everything behind these cursors. The stream ends when the source is lost.
+    ///
+    /// # Errors
+    /// When it cannot be reached.
+    async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError>;
+}
+
+/// The log of a zone in the store.
+#[derive(Clone)]
+pub struct ZoneLog {
+    pub world: Arc<World>,
+    pub zone: ZoneId,
+    /// The view of a region of the zone.
+    pub store: Arc<dyn Store>,
+    /// A stream's tasks end with these, or when it is dropped.
+    pub tasks: Tasks,
+}
+
+#[async_trait]
+impl Source for ZoneLog {
+    async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
+        let shards = self.world.all_shards().into_iter().filter(|shard| shard.zone == self.zone);
+        let sent: Sent = shards.map(|shard| (shard, watch::Sender::new(from.of(shard)))).collect();
+        let (out, mut batches) = mpsc::channel(BATCHES_AHEAD_MAX);
+        let log = self.clone();
+        self.tasks.spawn_until_stop("export", async move {
+            let mut readers = Vec::new();
+            for &shard in sent.keys() {
+                let tenants = LruCache::new(TENANTS_CACHED);
+                readers.push(Box::pin(Reader { log: &log, shard, sent: &sent, tenants }.run(&out)));
+            }
+            tokio::select! {
+                _ = select_all(readers) => {}
+                () = out.closed() => {}
+            }
+        });
+        Ok(stream::poll_fn(move |context| batches.poll_recv(context)).boxed())
+    }
+}
+
+/// For each shard, the cursor of its last batch in the stream.
+type Sent = BTreeMap<ShardId, watch::Sender<Position>>;
+
+struct Reader<'a> {
+    log: &'a ZoneLog,
+    shard: ShardId,
+    sent: &'a Sent,
+    tenants: LruCache<ConversationId, Option<TenantId>>,
+}
+
+impl Reader<'_> {
+    async fn run(mut self, out: &mpsc::Sender<Batch>) {
+        while let Err(error) = self.read(out).await {
+            tracing::warn!(shard = %self.shard, %error, "export is stuck, reading again from its cursor");
+            tokio::time::sleep(Duration::from_secs(1)).await;
+        }
+    }
+
+    async fn read(&mut self, out: &mpsc::Sender<Batch>) -> Result<(), SourceError> {
+        let (shard, sent) = (self.shard, &self.sent[&self.shard]);
+        let from = *sent.borrow();
+        let mut frames = follow(self.log.store.clone(), shard, Some(from), &self.log.tasks);
+        while let Some(Followed { frame, cursor }) = frames.next().await {
+            // The cursors of two shards that are rebuilt stand still, so neither may wait.
+            let is_rebuilt = cursor.slot != frame.slot.next();
+            let mut records = Vec::new();
+            for change in &frame.changes {
+                // The other kinds hold push tokens, webhook secrets and private settings.
+                if !change.conversation.kind.is_chat() {
+                    continue;
+                }
+                if let Event::MovedIn(moved) = &change.event
+                    && !is_rebuilt
+                {
+                    self.until_moved_out(change, moved.from).await?;
+                }
+                let tenant = self.tenant_of(change).await?;
+                records.extend(tenant.map(|tenant| Record::new(&self.log.world, tenant, change)));
+            }
+            if out.send(Batch { shard, cursor, records }).await.is_err() {
+                break;
+            }
+            sent.send_replace(cursor);
+        }
+        Ok(())
+    }
+
+    async fn until_moved_out(&self, moved_in: &Change, from: ShardId) -> Result<(), SourceError> {
+        let (at, _) = self.projected(moved_in.conversation, moved_in.ver - 1).await?;
+        if let Some(sent) = self.sent.get(&from) {
+            let has_passed = |sent: &Position| sent.epoch >= at.epoch && sent.slot > at.slot;
+            // The sender outlives this wait.
+            let _ = sent.subscribe().wait_for(has_passed).await;
+        }
+        Ok(())
+    }
+
+    /// None before the conversation is created: a direct one may begin with blocks.
+    async fn tenant_of(&mut self, change: &Change) -> Result<Option<TenantId>, SourceError> {
+        let id = change.conversation;
+        let mut tenant = created_for(change);
+        // While it was away, another shard may have created it.
+        if tenant.is_none()
+            && !matches!(change.event, Event::MovedIn(_))
+            && let Some(known) = self.tenants.get(&id)
+        {
+            return Ok(known.clone());
+        }
+        let mut earlier = 1..change.ver;
+        while tenant.is_none()
+            && let Some(ver) = earlier.next()
+        {
+            tenant = created_for(&self.projected(id, ver).await?.1);
+        }
+        self.tenants.put(id, tenant.clone());
+        Ok(tenant)
+    }
+
+    /// Waits for the projection of a change, and returns it with its place in the log.
+    async fn projected(
+        &self,
+        id: ConversationId,
+        ver: u64,
+    ) -> Result<(Position, Recorded), SourceError> {
+        let read = || async move {
+            let found = self.log.store.placed_changes(id, ver - 1, 1).await;
+            let found = found.map_err(|error| SourceError(error.to_string()))?.pop();
+            found.ok_or_else(|| SourceError(format!("change {ver} of {id} is not projected")))
+        };
+        retry::within(LOOKUP_TIMEOUT, LOOKUP_BACKOFF, |_: &SourceError| true, read).await
+    }
+}
+
+fn created_for(change: &Change) -> Option<TenantId> {
+    if let Event::Created(created) = &change.event { Some(created.tenant.clone()) } else { None }
+}

@@ -1,0 +1,207 @@
+//! Incoming webhooks: a POST to a secret URL becomes a message in a group or channel.
+//!
+//! The URL is shown once; only its hash is stored. Each post reads the hook anew, so a deleted hook
+//! is refused everywhere at once.
+
+mod body;
+mod rate;
+mod slack;
+
+use std::num::NonZeroU32;
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use service::{Call, Reply, Site, Table};
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::change::Role;
+use wire::client::event::AckPayload;
+use wire::command::{Actor, Answer, Draft, MeshCommand, Query, Refusal};
+use wire::service::{locate, locator};
+use wire::{ClientMsgId, ConversationId, ErrorCode, MessageId, TenantId, UserId};
+
+use crate::names::{self, Name, Named};
+use crate::suspended::Suspended;
+use crate::{audit, bad_request, not_found, over_quota, unexpected_answer};
+use body::Post;
+use rate::Rates;
+
+const HOOKS_PER_CONVERSATION: usize = 20;
+
+pub(crate) struct Incoming {
+    site: Site,
+    suspended: Suspended,
+    rates: Mutex<Rates>,
+}
+
+/// A table entry lists those of one conversation.
+#[derive(Clone, Serialize, Deserialize)]
+struct Hook {
+    id: String,
+    name: Option<Name>,
+    secret_hash: String,
+    created_by: UserId,
+    created_ms: u64,
+}
+
+impl Hook {
+    /// The sender of its messages.
+    fn user(&self) -> UserId {
+        UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("its id is short hex")
+    }
+
+    fn shown(&self) -> Value {
+        json!({
+            "hook_id": self.id, "user_id": self.user(), "name": self.name,
+            "created_by": self.created_by, "created_ms": self.created_ms,
+        })
+    }
+}
+
+impl Incoming {
+    pub(crate) fn new(site: Site, posts_per_minute: NonZeroU32) -> Self {
+        let suspended = Suspended::new(site.clone());
+        Self { site, suspended, rates: Mutex::new(Rates::new(posts_per_minute.get())) }
+    }
+
+    /// `POST /v1/conversations/{id}/hooks`
+    pub(crate) async fn create(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let name = call.json::<Named>().await?.checked()?;
+        let actor = call.actor()?;
+        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let rest = format!("{conversation}.{}", names::random::<24>());
+        let secret = locator(&actor.tenant, None, &rest);
+        let hook = Hook {
+            id: names::random::<8>(),
+            name,
+            secret_hash: names::hash(&rest),
+            created_by: actor.user.clone(),
+            created_ms: unix_ms(),
+        };
+        let add = |hooks: Option<Vec<Hook>>| {
+            let mut hooks = hooks.unwrap_or_default();
+            hooks.retain(|other| other.id != hook.id);
+            if hooks.len() >= HOOKS_PER_CONVERSATION {
+                return Err(over_quota(HOOKS_PER_CONVERSATION, "hooks in a conversation"));
+            }
+            hooks.push(hook.clone());
+            Ok(Some(hooks))
+        };
+        self.table(&actor.tenant, conversation).update(&conversation.to_string(), add).await?;
+        let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
+        audit(&self.site, &actor, "hook.create", detail).await;
+        let mut shown = hook.shown();
+        shown["url"] = format!("{}/v1/hooks/{secret}", call.head.public_url).into();
+        Ok(Reply::json(201, &shown))
+    }
+
+    /// `GET /v1/conversations/{id}/hooks`
+    pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
+        let actor = call.actor()?;
+        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let hooks = self.hooks(&actor.tenant, conversation).await?;
+        Ok(Reply::json(200, &json!({"hooks": Vec::from_iter(hooks.iter().map(Hook::shown))})))
+    }
+
+    /// `DELETE /v1/conversations/{id}/hooks/{hook}`
+    pub(crate) async fn delete(&self, call: Call) -> Result<Reply, Refusal> {
+        let (actor, id) = (call.actor()?, call.path(1)?);
+        let conversation = self.administered(&actor, call.path(0)?).await?;
+        let remove = |hooks: Option<Vec<Hook>>| {
+            let mut hooks = hooks.unwrap_or_default();
+            let at = hooks.iter().position(|hook| hook.id == id);
+            hooks.remove(at.ok_or_else(|| not_found("hook"))?);
+            Ok((!hooks.is_empty()).then_some(hooks))
+        };
+        self.table(&actor.tenant, conversation).update(&conversation.to_string(), remove).await?;
+        let detail = json!({"conversation_id": conversation, "hook_id": id});
+        audit(&self.site, &actor, "hook.delete", detail).await;
+        Ok(Reply::empty())
+    }
+
+    /// `POST /v1/hooks/{secret}`
+    pub(crate) async fn post(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let tenant = call.head.tenant.clone();
+        let (conversation, hook) = self.admit(&tenant, call.path(0)?).await?;
+        let body = call.bytes().await?;
+        let post = Post::parse(&body, call.header("idempotency-key"))?;
+        let id = post.client_msg_id.unwrap_or_else(|| {
+            ClientMsgId::new(names::random::<16>()).expect("32 hex digits are an id")
+        });
+        let actor = Actor { tenant, user: hook.user(), device: post.username.or(hook.name) };
+        let message_id = MessageId::derive(&conversation, &actor.user, &id).to_string();
+        let command = MeshCommand::Post(Draft::text(id, post.text));
+        let Answer::Ack(ack) = self.site.command(conversation, actor, command).await? else {
+            return Err(unexpected_answer());
+        };
+        metrics::counter!("hearth_hooks_posts_total").increment(1);
+        Ok(if post.is_foreign {
+            // Slack's clients compare the answer with this word.
+            Reply::stream(200, service::body("ok")).header("content-type", "text/plain")
+        } else {
+            let durability = conversation.shard.durability;
+            Reply::json(200, &AckPayload::new(&ack, Some(message_id), durability))
+        })
+    }
+
+    /// Finds the hook of a secret, and counts the post.
+    async fn admit(
+        &self,
+        tenant: &TenantId,
+        secret: &str,
+    ) -> Result<(ConversationId, Hook), Refusal> {
+        let (_, _, rest) = locate(secret).ok_or_else(|| not_found("hook"))?;
+        let (id, _) = rest.split_once('.').unwrap_or_default();
+        let conversation = self.site.conversation(tenant, id).map_err(|_| not_found("hook"))?;
+        let hash = names::hash(rest);
+        // A flood costs no reads. Wrong secrets are not counted: they would evict the right ones.
+        self.rates().check(&hash, Instant::now())?;
+        let hooks = self.hooks(tenant, conversation).await?;
+        let hook = hooks.into_iter().find(|hook| hook.secret_hash == hash);
+        let hook = hook.ok_or_else(|| not_found("hook"))?;
+        self.rates().take(&hash, Instant::now())?;
+        let suspended = self.suspended.users(tenant).await?;
+        if suspended.contains(&hook.user()) || suspended.contains(&hook.created_by) {
+            return Err(Refusal::new(ErrorCode::Forbidden, "the hook or its maker is suspended"));
+        }
+        Ok((conversation, hook))
+    }
+
+    /// The group or channel with this id, if the actor is an admin or owner there.
+    async fn administered(&self, actor: &Actor, id: &str) -> Result<ConversationId, Refusal> {
+        let conversation = self.site.conversation(&actor.tenant, id)?;
+        let mut members_after = None;
+        let role = loop {
+            let query = Query::View { members_after };
+            let answer = self.site.query(conversation, Some(actor.clone()), query).await?;
+            let Answer::View { view, .. } = answer else { return Err(unexpected_answer()) };
+            let own = view.members.iter().find(|member| member.user_id == actor.user);
+            if own.is_some() || view.members_next.is_none() {
+                break own.map(|member| member.role);
+            }
+            members_after = view.members_next;
+        };
+        // A hook would get around a block.
+        if !conversation.kind.has_roles() {
+            return Err(bad_request("a direct conversation has no hooks"));
+        }
+        if role < Some(Role::Admin) {
+            return Err(Refusal::new(ErrorCode::Forbidden, "only admins and owners manage hooks"));
+        }
+        Ok(conversation)
+    }
+
+    async fn hooks(&self, tenant: &TenantId, of: ConversationId) -> Result<Vec<Hook>, Refusal> {
+        Ok(self.table(tenant, of).get(&of.to_string()).await?.unwrap_or_default())
+    }
+
+    /// One of 16, so that guessed URLs cannot make owners load tables without bound.
+    fn table(&self, tenant: &TenantId, conversation: ConversationId) -> Table {
+        self.site.table(tenant, &format!("hooks/incoming/{:x}", conversation.unique[15] % 16))
+    }
+
+    fn rates(&self) -> MutexGuard<'_, Rates> {
+        self.rates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,173 @@
+//! `/v1/subscriptions`. A user manages their own; a tenant admin manages all.
+
+use std::collections::BTreeSet;
+
+use serde::Deserialize;
+use serde_json::{Value, json};
+use service::{Call, Chosen, Reply};
+use tasks::clock::unix_ms;
+use wire::client::Envelope;
+use wire::command::{Query, Refusal};
+use wire::{ErrorCode, TenantId, UserId};
+
+use super::Outgoing;
+use super::dead_letters::DeadLetters;
+use super::event::EventType;
+use super::signature::Secret;
+use super::subscriptions::{State, Subscription};
+use crate::{ADMIN, audit, bad_request, bots, names, not_found, over_quota};
+
+const SUBSCRIPTIONS_PER_USER: usize = 40;
+const URL_BYTES: usize = 2_048;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Request {
+    url: String,
+    events: BTreeSet<EventType>,
+    conversation_id: Option<String>,
+}
+
+impl Outgoing {
+    /// `POST /v1/subscriptions`
+    pub(crate) async fn subscribe(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let Request { url, events, conversation_id } = call.json().await?;
+        let actor = call.actor()?;
+        if events.is_empty() {
+            return Err(bad_request("events: empty"));
+        }
+        let conversation = conversation_id.map(|id| self.site.conversation(&actor.tenant, &id));
+        let conversation = conversation.transpose()?;
+        if let Some(conversation) = conversation {
+            let view = Query::View { members_after: None };
+            self.site.query(conversation, Some(actor.clone()), view).await?;
+        } else {
+            call.require(ADMIN)?;
+        }
+        self.check_url(&actor.tenant, &url).await?;
+        let subscription = Subscription {
+            id: format!("sub_{}", names::random::<12>()),
+            owner: actor.user.clone(),
+            url,
+            events: events.into_iter().collect(),
+            conversation,
+            secret: Secret::random(),
+            created_ms: unix_ms(),
+            state: State::Active,
+        };
+        let add = |own: &mut Vec<Subscription>| {
+            own.retain(|other| other.id != subscription.id);
+            if own.len() >= SUBSCRIPTIONS_PER_USER {
+                return Err(over_quota(SUBSCRIPTIONS_PER_USER, "subscriptions of a user"));
+            }
+            own.push(subscription.clone());
+            Ok(())
+        };
+        self.subscriptions.update(&actor.tenant, &actor.user, add).await?;
+        // A deleted bot passes edges for a moment longer. It must leave no subscription behind.
+        if let Err(refusal) = bots::check(&self.site, &actor).await {
+            self.remove(&actor.tenant, &[subscription]).await?;
+            return Err(refusal);
+        }
+        let detail = json!({"subscription_id": subscription.id, "conversation_id": conversation});
+        audit(&self.site, &actor, "subscription.create", detail).await;
+        let mut shown = shown(&subscription);
+        shown["secret"] = subscription.secret.reveal().into();
+        Ok(Reply::json(201, &shown))
+    }
+
+    /// `GET /v1/subscriptions`
+    pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
+        let shown: Vec<Value> = self.managed(call).await?.iter().map(shown).collect();
+        Ok(Reply::json(200, &json!({"subscriptions": shown})))
+    }
+
+    /// `DELETE /v1/subscriptions/{id}`
+    pub(crate) async fn unsubscribe(&self, call: Call) -> Result<Reply, Refusal> {
+        let actor = call.actor()?;
+        let (tenant, subscription) = self.named(call).await?;
+        let detail = json!({"subscription_id": subscription.id});
+        self.remove(&tenant, &[subscription]).await?;
+        audit(&self.site, &actor, "subscription.delete", detail).await;
+        Ok(Reply::empty())
+    }
+
+    /// Deletes every subscription of a user.
+    pub(crate) async fn unsubscribe_user(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<(), Refusal> {
+        self.remove(tenant, &self.subscriptions.of_user(tenant, user).await?).await
+    }
+
+    /// `POST /v1/subscriptions/{id}/test`: one attempt, beside the order of events.
+    pub(crate) async fn test(&self, call: Call) -> Result<Reply, Refusal> {
+        let (tenant, to) = self.named(call).await?;
+        let id = format!("evt_{}", names::random::<16>());
+        let envelope = Envelope {
+            id: Some(id.clone()),
+            conversation_id: to.conversation.map(|id| id.to_string()),
+            ..Envelope::new("subscription.test", json!({"subscription_id": to.id}))
+        };
+        let attempt = self.attempt(self.zone(&tenant)?, &to, &id, envelope.to_json()).await;
+        let (status, error) = (attempt.status(), attempt.error());
+        let result = json!({"delivered": error.is_none(), "status": status, "error": error});
+        Ok(Reply::json(200, &result))
+    }
+
+    /// `GET /v1/subscriptions/{id}/dead-letters`
+    pub(crate) async fn dead_letters(&self, call: Call) -> Result<Reply, Refusal> {
+        let (tenant, subscription) = self.named(call).await?;
+        let letters = DeadLetters::of(&self.site, &tenant, &subscription).list().await?;
+        Ok(Reply::json(200, &json!({"dead_letters": letters})))
+    }
+
+    /// This only tells the user early. Egress checks the address of every connection.
+    async fn check_url(&self, tenant: &TenantId, url: &str) -> Result<(), Refusal> {
+        if url.len() > URL_BYTES {
+            let message = format!("url: more than {URL_BYTES} bytes");
+            return Err(Refusal::new(ErrorCode::TooLarge, message));
+        }
+        let url = url.parse().map_err(|_| bad_request("url: not a URL"))?;
+        self.site.egress.check(self.zone(tenant)?, Chosen::ByUser, &url).await
+    }
+
+    /// All of them have the same owner.
+    async fn remove(&self, tenant: &TenantId, removed: &[Subscription]) -> Result<(), Refusal> {
+        let Some(first) = removed.first() else { return Ok(()) };
+        let remove = |own: &mut Vec<Subscription>| {
+            own.retain(|kept| removed.iter().all(|it| it.id != kept.id));
+            Ok(())
+        };
+        self.subscriptions.update(tenant, &first.owner, remove).await?;
+        for subscription in removed {
+            DeadLetters::of(&self.site, tenant, subscription).clear().await?;
+        }
+        Ok(())
+    }
+
+    async fn managed(&self, call: Call) -> Result<Vec<Subscription>, Refusal> {
+        let actor = call.actor()?;
+        if call.require(ADMIN).is_ok() {
+            self.subscriptions.all(&actor.tenant).await
+        } else {
+            self.subscriptions.of_user(&actor.tenant, &actor.user).await
+        }
+    }
+
+    async fn named(&self, call: Call) -> Result<(TenantId, Subscription), Refusal> {
+        let (tenant, id) = (call.head.tenant.clone(), call.path(0)?.to_owned());
+        let found = self.managed(call).await?.into_iter().find(|it| it.id == id);
+        Ok((tenant, found.ok_or_else(|| not_found("subscription"))?))
+    }
+}
+
+fn shown(subscription: &Subscription) -> Value {
+    let Subscription { id, owner, url, events, conversation, secret: _, created_ms, state } =
+        subscription;
+    json!({
+        "subscription_id": id, "url": url, "events": events, "conversation_id": conversation,
+        "state": state, "created_by": owner, "created_ms": created_ms,
+    })
+}

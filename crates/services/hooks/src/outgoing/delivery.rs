@@ -1,0 +1,319 @@
+//! One task that posts the events of one conversation to one subscriber, one at a time.
+//!
+//! It reads the changes after its cursor in the subscriber's name, so the owner checks membership
+//! before each page. While it waits for a retry it holds no content.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use tokio::sync::{Notify, OwnedSemaphorePermit, oneshot};
+use tokio::time::{Instant, sleep, timeout};
+use tokio_util::task::AbortOnDropHandle;
+use wire::change::Change;
+use wire::command::{Actor, Answer, Query, Refusal};
+use wire::{ErrorCode, TenantId};
+
+use super::cursor::{Cursor, Write};
+use super::dead_letters::{DeadLetter, DeadLetters};
+use super::retry::{Attempt, Verdict};
+use super::subscriptions::{Receiver, State, Subscription};
+use super::{MESH_BACKOFF, Outgoing, event, until_answered};
+use crate::{suspended, unexpected_answer};
+
+const PAGE_CHANGES: u16 = 50;
+/// A delivery ends after so long without an event.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(5);
+/// A busy delivery stores its cursor this often. A crash repeats the events since then.
+const CHECKPOINT_INTERVAL: Duration = Duration::from_secs(5);
+/// One delivery's share of the node's [`super::ORIGINALS_MAX`].
+const ORIGINALS_MAX: usize = 64;
+
+/// Resolves when the cursor is durable. Until then, only the shard's cursor protects the event.
+pub(super) type Claimed = oneshot::Receiver<()>;
+
+/// The dispatcher's side of a delivery. Dropping it ends the task.
+pub(super) struct Handle {
+    mailbox: Arc<Mailbox>,
+    /// The last change that it was woken for. None: it was resumed.
+    woken_ver: Option<u64>,
+    task: AbortOnDropHandle<()>,
+}
+
+impl Handle {
+    pub(super) fn start(
+        outgoing: &Arc<Outgoing>,
+        tenant: &TenantId,
+        cursor: Cursor,
+        first: Option<&Change>,
+    ) -> (Self, Claimed) {
+        let mailbox = Arc::new(Mailbox::default());
+        if let Some(change) = first {
+            mailbox.put(outgoing, change);
+        }
+        let delivery = Delivery {
+            outgoing: outgoing.clone(),
+            tenant: tenant.clone(),
+            mailbox: mailbox.clone(),
+            stored: (cursor.ver, Instant::now()),
+            cursor: Cursor { holder: rand::random(), ..cursor },
+            backoff: outgoing.policy.backoff(),
+            dead_from_ver: None,
+        };
+        let (claim, claimed) = oneshot::channel();
+        let task = outgoing.site.tasks.spawn_until_stop("webhook", Box::pin(delivery.run(claim)));
+        let woken_ver = first.map(|change| change.ver);
+        (Self { mailbox, woken_ver, task: AbortOnDropHandle::new(task) }, claimed)
+    }
+
+    /// False: a new delivery must take the change. This one has ended, or its cursor may count
+    /// changes that were lost with a region.
+    pub(super) fn wake(&mut self, outgoing: &Outgoing, change: &Change) -> bool {
+        let follows = self.woken_ver.replace(change.ver).is_some_and(|ver| ver < change.ver);
+        follows && !self.has_ended() && self.mailbox.put(outgoing, change)
+    }
+
+    pub(super) fn has_ended(&self) -> bool {
+        self.task.is_finished()
+    }
+}
+
+#[derive(Default)]
+struct Mailbox {
+    news: Mutex<News>,
+    woken: Notify,
+}
+
+#[derive(Default)]
+struct News {
+    /// A change came after the last read began.
+    is_unread: bool,
+    is_closed: bool,
+    is_retrying: bool,
+    /// Changes as they were committed, by `ver`. History shows a message only as it is now.
+    originals: BTreeMap<u64, (Box<Change>, OwnedSemaphorePermit)>,
+}
+
+impl Mailbox {
+    fn news(&self) -> MutexGuard<'_, News> {
+        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// False when it is closed.
+    fn put(&self, outgoing: &Outgoing, change: &Change) -> bool {
+        let mut news = self.news();
+        news.is_unread = true;
+        if !news.is_retrying
+            && news.originals.len() < ORIGINALS_MAX
+            && let Ok(permit) = outgoing.originals.clone().try_acquire_owned()
+        {
+            news.originals.insert(change.ver, (Box::new(change.clone()), permit));
+        }
+        self.woken.notify_one();
+        !news.is_closed
+    }
+
+    fn original(&self, read: &Change) -> Option<Box<Change>> {
+        let mut news = self.news();
+        news.originals.retain(|ver, _| *ver >= read.ver);
+        let (original, _) = news.originals.remove(&read.ver)?;
+        (original.epoch == read.epoch).then_some(original)
+    }
+
+    fn set_retrying(&self, is_retrying: bool) {
+        let mut news = self.news();
+        news.is_retrying = is_retrying;
+        if is_retrying {
+            news.originals.clear();
+        }
+    }
+
+    /// The lock makes sure that a change either keeps it open or starts the next delivery.
+    fn close_if_read(&self) -> bool {
+        let mut news = self.news();
+        news.is_closed = !news.is_unread;
+        news.is_closed
+    }
+}
+
+struct Delivery {
+    outgoing: Arc<Outgoing>,
+    tenant: TenantId,
+    mailbox: Arc<Mailbox>,
+    cursor: Cursor,
+    /// The `ver` that was stored last, and when.
+    stored: (u64, Instant),
+    backoff: Backoff,
+    /// All events from this one on were given up.
+    dead_from_ver: Option<u64>,
+}
+
+/// What follows a page.
+enum Next {
+    Read,
+    Idle,
+    Retry(Duration),
+    End,
+}
+
+impl Delivery {
+    async fn run(mut self, claim: oneshot::Sender<()>) {
+        let stored = self.store(Cursor::claim).await;
+        // Nobody waits for the claim of a resumed delivery.
+        let _ = claim.send(());
+        let Cursor { conversation, ver, .. } = self.cursor;
+        match stored {
+            Ok(stored) => {
+                self.cursor.ver = stored.unwrap_or(ver);
+                self.stored.0 = self.cursor.ver;
+                self.deliver().await;
+            }
+            // The tenant's table is full. Waiting for room would stall the other tenants.
+            Err(refusal) => {
+                metrics::counter!("hearth_hooks_overflows_total").increment(1);
+                tracing::error!(%conversation, ver, %refusal, "webhook cursor not stored, trying its events only once");
+                while matches!(self.page().await, Ok(Next::Read)) || !self.mailbox.close_if_read() {
+                }
+            }
+        }
+        *self.mailbox.news() = News { is_closed: true, ..News::default() };
+        // A cursor that stays is resumed and released later.
+        let _ = self.store(Cursor::release).await;
+    }
+
+    async fn deliver(&mut self) {
+        let mut mesh_backoff = MESH_BACKOFF;
+        loop {
+            match self.page().await {
+                Ok(Next::Read) => {}
+                Ok(Next::Idle) => {
+                    mesh_backoff.reset();
+                    if timeout(IDLE_TIMEOUT, self.mailbox.woken.notified()).await.is_err() {
+                        // The next delivery may claim the cursor before this one releases it.
+                        self.checkpoint().await;
+                        if self.mailbox.close_if_read() {
+                            return;
+                        }
+                    }
+                }
+                Ok(Next::Retry(pause)) => {
+                    self.checkpoint().await;
+                    sleep(pause).await;
+                }
+                Ok(Next::End) => return,
+                Err(refusal) => {
+                    let conversation = self.cursor.conversation;
+                    tracing::debug!(%conversation, %refusal, "webhook events not read, retrying");
+                    mesh_backoff.pause().await;
+                }
+            }
+            if self.stored.1.elapsed() >= CHECKPOINT_INTERVAL {
+                self.checkpoint().await;
+            }
+        }
+    }
+
+    /// Posts the events of one page of changes, up to the first that must be retried.
+    async fn page(&mut self) -> Result<Next, Refusal> {
+        self.mailbox.news().is_unread = false;
+        let Some(receiver) = self.receiver().await? else { return Ok(Next::End) };
+        let (subscription, _permit) = (&receiver.subscription, receiver.requests.acquire().await);
+        if self.outgoing.suspended.users(&self.tenant).await?.contains(&subscription.owner) {
+            self.mailbox.set_retrying(true);
+            return Ok(Next::Retry(suspended::LAG));
+        }
+        let (changes, head_ver) = match self.read(subscription).await {
+            Ok(Answer::Changes { changes, head_ver }) => (changes, head_ver),
+            Ok(_) => return Err(unexpected_answer()),
+            Err(refusal) if refusal.code == ErrorCode::NotAMember => {
+                return self.disable(subscription, State::Left).await;
+            }
+            Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(Next::End),
+            Err(refusal) => return Err(refusal),
+        };
+        if changes.is_empty() && self.cursor.ver < head_ver {
+            return Err(Refusal::new(ErrorCode::HomeUnavailable, "a change is not projected yet"));
+        }
+        for read in &changes {
+            let original = self.mailbox.original(&read.change);
+            let change = original.as_deref().unwrap_or(&read.change);
+            if subscription.wants(change) {
+                if self.receiver().await?.is_none() {
+                    return Ok(Next::End);
+                }
+                match self.post(subscription, change).await {
+                    Verdict::Delivered | Verdict::DeadLetter => self.backoff.reset(),
+                    Verdict::Retry(pause) => return Ok(Next::Retry(pause)),
+                    Verdict::Gone => return self.disable(subscription, State::Gone).await,
+                }
+            }
+            self.cursor.ver = change.ver;
+        }
+        Ok(if self.cursor.ver < head_ver { Next::Read } else { Next::Idle })
+    }
+
+    /// None when the subscription was deleted or disabled.
+    async fn receiver(&self) -> Result<Option<Arc<Receiver>>, Refusal> {
+        let Cursor { subscription, conversation, .. } = &self.cursor;
+        let active = self.outgoing.subscriptions.active(&self.tenant, unix_ms()).await?;
+        let mut receivers = active.iter().flat_map(|active| active.of(*conversation));
+        Ok(receivers.find(|it| it.subscription.id == *subscription).cloned())
+    }
+
+    async fn read(&self, subscription: &Subscription) -> Result<Answer, Refusal> {
+        let (tenant, user) = (self.tenant.clone(), subscription.owner.clone());
+        let reader = subscription.conversation.map(|_| Actor { tenant, user, device: None });
+        let limit = if self.mailbox.news().is_retrying { 1 } else { PAGE_CHANGES };
+        let query = Query::Changes { after_ver: self.cursor.ver, limit };
+        self.outgoing.site.query(self.cursor.conversation, reader, query).await
+    }
+
+    async fn post(&mut self, to: &Subscription, change: &Change) -> Verdict {
+        let (id, body) = (event::id(&to.id, change), event::body(change));
+        let attempt = self.outgoing.attempt(self.cursor.shard.zone, to, &id, body).await;
+        let age = Duration::from_millis(unix_ms().saturating_sub(change.ts_ms));
+        let verdict = self.outgoing.policy.judge(attempt, age, self.backoff.next_pause());
+        metrics::counter!("hearth_hooks_attempts_total", "outcome" => verdict.label()).increment(1);
+        self.mailbox.set_retrying(matches!(verdict, Verdict::Retry(_)));
+        match verdict {
+            Verdict::Delivered => self.dead_from_ver = None,
+            Verdict::DeadLetter => self.give_up(to, change.ver, attempt).await,
+            Verdict::Retry(_) | Verdict::Gone => {}
+        }
+        verdict
+    }
+
+    async fn give_up(&mut self, subscription: &Subscription, ver: u64, attempt: Attempt) {
+        let conversation = self.cursor.conversation;
+        let letter = DeadLetter {
+            conversation_id: conversation,
+            from_ver: *self.dead_from_ver.get_or_insert(ver),
+            to_ver: ver,
+            failed_ms: unix_ms(),
+            status: attempt.status(),
+            error: attempt.error().unwrap_or_default().to_owned(),
+        };
+        let letters = DeadLetters::of(&self.outgoing.site, &self.tenant, subscription);
+        if let Err(refusal) = until_answered(|| letters.add(&letter)).await {
+            tracing::warn!(%conversation, ver, %refusal, "dead letter not recorded, going on");
+        }
+    }
+
+    async fn disable(&self, subscription: &Subscription, state: State) -> Result<Next, Refusal> {
+        self.outgoing.subscriptions.disable(&self.tenant, subscription, state).await?;
+        Ok(Next::End)
+    }
+
+    /// A failure leaves the older cursor, which costs duplicates at worst.
+    async fn checkpoint(&mut self) {
+        if self.stored.0 != self.cursor.ver && self.store(Cursor::advance).await.is_ok() {
+            self.stored = (self.cursor.ver, Instant::now());
+        }
+    }
+
+    async fn store(&self, write: Write) -> Result<Option<u64>, Refusal> {
+        until_answered(|| self.cursor.store(&self.outgoing.site, &self.tenant, write)).await
+    }
+}

@@ -1,0 +1,142 @@
+//! The consumer: it starts and wakes the deliveries of one shard. It never waits for a receiver.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+
+use async_trait::async_trait;
+use conversation::log::LogFrame;
+use futures_util::future::try_join_all;
+use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use tasks::clock::unix_ms;
+use tokio_util::task::AbortOnDropHandle;
+use wire::change::{Change, Event};
+use wire::command::Refusal;
+use wire::{ConversationId, ErrorCode, ShardId, TenantId};
+
+use super::cursor::Cursor;
+use super::delivery::{Claimed, Handle};
+use super::event::EventType;
+use super::{MESH_BACKOFF, Outgoing, until_answered};
+
+/// By subscription and conversation. The tenants' tables of cursors bound their number.
+type Deliveries = HashMap<(String, ConversationId), Handle>;
+
+/// Dropping it ends its deliveries. Their cursors stay for the next one.
+pub(crate) struct Dispatcher {
+    outgoing: Arc<Outgoing>,
+    deliveries: Arc<Mutex<Deliveries>>,
+    resuming: Vec<AbortOnDropHandle<()>>,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(outgoing: Arc<Outgoing>) -> Self {
+        Self { outgoing, deliveries: Arc::default(), resuming: Vec::new() }
+    }
+
+    /// Tells the deliveries that want this change. Returns the claims of those that it started.
+    async fn dispatch(
+        &self,
+        shard: ShardId,
+        change: &Change,
+        at_ms: u64,
+    ) -> Result<Vec<Claimed>, Refusal> {
+        let Outgoing { site, subscriptions, .. } = &*self.outgoing;
+        let tenant = site.tenant_of(change).await?;
+        let mut claims = Vec::new();
+        let Some(active) = subscriptions.active(&tenant, at_ms).await? else {
+            return Ok(claims);
+        };
+        let (mut deliveries, conversation) = (lock(&self.deliveries), change.conversation);
+        let existing = active.of(conversation).filter(|it| it.subscription.created_ms < at_ms);
+        for receiver in existing.filter(|it| it.subscription.wants(change)) {
+            let key = (receiver.subscription.id.clone(), conversation);
+            if deliveries.get_mut(&key).is_some_and(|it| it.wake(&self.outgoing, change)) {
+                continue;
+            }
+            let (subscription, ver) = (key.0.clone(), change.ver.saturating_sub(1));
+            let cursor = Cursor { subscription, conversation, shard, holder: 0, ver };
+            let (handle, claimed) = Handle::start(&self.outgoing, &tenant, cursor, Some(change));
+            // Ended ones are swept before the map would grow.
+            if deliveries.len() == deliveries.capacity() {
+                deliveries.retain(|_, delivery| !delivery.has_ended());
+            }
+            deliveries.insert(key, handle);
+            claims.push(claimed);
+        }
+        Ok(claims)
+    }
+}
+
+#[async_trait]
+impl Consumer for Dispatcher {
+    fn name(&self) -> &'static str {
+        "hooks"
+    }
+
+    fn begin(&mut self, context: &ConsumerContext) {
+        let (site, shard) = (&self.outgoing.site, context.shard());
+        for tenant in site.world.current_tenants().iter().filter(|tenant| tenant.zone == shard.zone)
+        {
+            let deliveries = Arc::downgrade(&self.deliveries);
+            let resume = resume(self.outgoing.clone(), deliveries, tenant.id.clone(), shard);
+            let task = site.tasks.spawn_until_stop("resume webhooks", resume);
+            self.resuming.push(AbortOnDropHandle::new(task));
+        }
+    }
+
+    async fn frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        context: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        let mut claims = Vec::new();
+        for change in &frame.changes {
+            // A creation names its tenant, which saves a read at the first message.
+            let is_creation = matches!(change.event, Event::Created(_));
+            if !change.conversation.kind.is_chat()
+                || (!is_creation && EventType::of(change).is_none())
+            {
+                continue;
+            }
+            // The frame's time counts: a change's own may be older than its request.
+            match until_answered(|| self.dispatch(context.shard(), change, frame.ts_ms)).await {
+                Ok(started) => claims.extend(started),
+                // The world no longer has its tenant.
+                Err(refusal) if refusal.code == ErrorCode::NotFound => {}
+                Err(refusal) => return Err(refusal.into()),
+            }
+        }
+        if claims.is_empty() {
+            return Ok(Done::Now);
+        }
+        let ended =
+            |_| ConsumerError::Failed("a delivery ended before it stored its cursor".into());
+        Ok(Done::When(Box::pin(async move { try_join_all(claims).await.map(drop).map_err(ended) })))
+    }
+}
+
+/// Starts a delivery for each cursor that an earlier dispatcher of the shard left.
+async fn resume(
+    outgoing: Arc<Outgoing>,
+    deliveries: Weak<Mutex<Deliveries>>,
+    tenant: TenantId,
+    shard: ShardId,
+) {
+    let read = || async {
+        match outgoing.subscriptions.active(&tenant, unix_ms()).await? {
+            Some(_) => Cursor::all(&outgoing.site, &tenant).await,
+            None => Ok(Vec::new()),
+        }
+    };
+    let cursors = tasks::retry::forever(MESH_BACKOFF, |_: &Refusal| true, read).await;
+    let Some(deliveries) = deliveries.upgrade() else { return };
+    for cursor in cursors.into_iter().flatten().filter(|cursor| cursor.shard == shard) {
+        let key = (cursor.subscription.clone(), cursor.conversation);
+        let start = || Handle::start(&outgoing, &tenant, cursor, None).0;
+        lock(&deliveries).entry(key).or_insert_with(start);
+    }
+}
+
+fn lock(deliveries: &Mutex<Deliveries>) -> MutexGuard<'_, Deliveries> {
+    deliveries.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,130 @@
+//! What follows an attempt. It depends on the event's age, so a restart loses no deadline.
+
+use std::time::Duration;
+
+use tasks::Backoff;
+
+use crate::Config;
+
+const PAUSE_MIN: Duration = Duration::from_secs(1);
+/// A longer `Retry-After` counts as this.
+const RETRY_AFTER_MAX: Duration = Duration::from_secs(3_600);
+
+/// How one POST ended.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Attempt {
+    Answered {
+        status: u16,
+        retry_after: Option<Duration>,
+    },
+    /// No connection, or no answer in time.
+    Unreachable,
+    /// The egress rules forbid the address. Nothing was sent.
+    Forbidden,
+}
+
+impl Attempt {
+    pub(super) fn status(self) -> Option<u16> {
+        if let Self::Answered { status, .. } = self { Some(status) } else { None }
+    }
+
+    /// Why it failed, in the words of the API.
+    pub(super) fn error(self) -> Option<&'static str> {
+        match self {
+            Self::Answered { status: 200..300, .. } => None,
+            Self::Answered { .. } => Some("status"),
+            Self::Unreachable => Some("unreachable"),
+            Self::Forbidden => Some("address_forbidden"),
+        }
+    }
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    Delivered,
+    Retry(Duration),
+    DeadLetter,
+    /// The receiver wants nothing more.
+    Gone,
+}
+
+impl Verdict {
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::Delivered => "delivered",
+            Self::Retry(_) => "retry",
+            Self::DeadLetter => "dead_letter",
+            Self::Gone => "gone",
+        }
+    }
+}
+
+pub(super) struct Policy {
+    pause_max: Duration,
+    window: Duration,
+}
+
+impl Policy {
+    pub(super) fn new(config: &Config) -> Self {
+        Self {
+            pause_max: Duration::from_millis(config.retry_pause_ms_max.get()),
+            window: Duration::from_secs(config.retry_window_s),
+        }
+    }
+
+    pub(super) fn backoff(&self) -> Backoff {
+        Backoff::new(PAUSE_MIN.min(self.pause_max), self.pause_max)
+    }
+
+    /// `pause` is the next one of the [`Policy::backoff`].
+    pub(super) fn judge(&self, attempt: Attempt, age: Duration, pause: Duration) -> Verdict {
+        if attempt.error().is_none() {
+            Verdict::Delivered
+        } else if attempt.status() == Some(410) {
+            Verdict::Gone
+        } else if age >= self.window {
+            Verdict::DeadLetter
+        } else if let Attempt::Answered { retry_after: Some(asked), .. } = attempt {
+            Verdict::Retry(asked.min(RETRY_AFTER_MAX).max(pause))
+        } else {
+            Verdict::Retry(pause)
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const HOUR: Duration = Duration::from_secs(3_600);
+
+    #[test]
+    fn a_dead_receiver_is_tried_every_few_minutes_for_a_day() {
+        let policy = Policy::new(&Config::default());
+        let (mut age, mut attempts, mut backoff) = (Duration::ZERO, 0, policy.backoff());
+        while let Verdict::Retry(pause) =
+            policy.judge(Attempt::Unreachable, age, backoff.next_pause())
+        {
+            (age, attempts) = (age + pause, attempts + 1);
+        }
+        assert!((24 * HOUR..=24 * HOUR + policy.pause_max).contains(&age), "{age:?}");
+        assert!((288..600).contains(&attempts), "{attempts}");
+    }
+
+    #[test]
+    fn the_status_and_retry_after_decide_within_bounds() {
+        let policy = Policy::new(&Config::default());
+        for (status, retry_after, age, verdict) in [
+            (204, None, 99 * HOUR, Verdict::Delivered),
+            (410, None, HOUR, Verdict::Gone),
+            (302, None, HOUR, Verdict::Retry(PAUSE_MIN)),
+            (429, Some(HOUR / 2), HOUR, Verdict::Retry(HOUR / 2)),
+            (429, Some(Duration::ZERO), HOUR, Verdict::Retry(PAUSE_MIN)),
+            (503, Some(Duration::MAX), HOUR, Verdict::Retry(HOUR)),
+            (500, None, 24 * HOUR, Verdict::DeadLetter),
+        ] {
+            let attempt = Attempt::Answered { status, retry_after };
+            assert_eq!(policy.judge(attempt, age, PAUSE_MIN), verdict, "{status}");
+        }
+    }
+}

@@ -1,0 +1,174 @@
+//! The subscriptions of a tenant, and each node's cached copy of them.
+//!
+//! A copy is a read lease: it counts for [`LEASE`] from the start of its read. A writer waits the
+//! lease out before it answers. So every event after the answer meets the new state, and no message
+//! causes a read. Renewing a lease reads one number, the revision.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use service::{Cache, Site, Table};
+use tasks::clock::unix_ms;
+use tokio::sync::Semaphore;
+use tokio::time::Instant;
+use wire::change::Change;
+use wire::command::Refusal;
+use wire::{ConversationId, TenantId, UserId};
+
+use super::event::EventType;
+use super::signature::Secret;
+
+const LEASE: Duration = Duration::from_millis(500);
+/// The clocks of two nodes may differ by this much.
+const CLOCK_SKEW: Duration = Duration::from_millis(500);
+/// A copy is read anew after this long, because a writer may have died before the revision changed.
+const COPY_TTL: Duration = Duration::from_secs(60);
+const TENANTS_CACHED: usize = 1_024;
+/// Requests of one node that are open at one receiver. Further deliveries wait.
+const REQUESTS_OPEN_MAX: usize = 32;
+const REVISION: &str = "revision";
+/// An entry lists the subscriptions of one user. So no user can use up the table's keys.
+const OF_USER: &str = "user/";
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(super) struct Subscription {
+    pub(super) id: String,
+    pub(super) owner: UserId,
+    pub(super) url: String,
+    pub(super) events: Vec<EventType>,
+    /// None: all conversations of the tenant.
+    pub(super) conversation: Option<ConversationId>,
+    pub(super) secret: Secret,
+    pub(super) created_ms: u64,
+    pub(super) state: State,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(super) enum State {
+    Active,
+    /// The receiver answered 410.
+    Gone,
+    /// The owner may no longer read the conversation.
+    Left,
+}
+
+impl Subscription {
+    /// Whether it asks for changes of this kind.
+    pub(super) fn wants(&self, change: &Change) -> bool {
+        EventType::of(change).is_some_and(|kind| self.events.contains(&kind))
+    }
+}
+
+/// An active subscription at one node.
+pub(super) struct Receiver {
+    pub(super) subscription: Subscription,
+    pub(super) requests: Semaphore,
+}
+
+/// The active subscriptions of a tenant, by their conversation.
+#[derive(Default)]
+pub(super) struct Active(HashMap<Option<ConversationId>, Vec<Arc<Receiver>>>);
+
+impl Active {
+    pub(super) fn of(&self, conversation: ConversationId) -> impl Iterator<Item = &Arc<Receiver>> {
+        self.0.get(&None).into_iter().chain(self.0.get(&Some(conversation))).flatten()
+    }
+}
+
+pub(super) struct Subscriptions {
+    site: Site,
+    revisions: Cache<TenantId, Option<u64>>,
+    /// Each with its revision. One for a tenant: any user can cause new revisions.
+    copies: Cache<TenantId, (u64, Arc<Active>)>,
+}
+
+impl Subscriptions {
+    pub(super) fn new(site: Site) -> Self {
+        let revisions = Cache::new(TENANTS_CACHED, COPY_TTL);
+        Self { site, revisions, copies: Cache::new(TENANTS_CACHED, COPY_TTL) }
+    }
+
+    /// Includes every write that was answered before `as_of_ms`. None: the tenant never subscribed.
+    pub(super) async fn active(
+        &self,
+        tenant: &TenantId,
+        as_of_ms: u64,
+    ) -> Result<Option<Arc<Active>>, Refusal> {
+        let age = Duration::from_millis(unix_ms().saturating_sub(as_of_ms)).min(COPY_TTL);
+        let since = Instant::now().checked_sub(age + LEASE).unwrap_or_else(Instant::now);
+        let read = async { self.table(tenant).get::<u64>(REVISION).await };
+        let Some(revision) =
+            self.revisions.get_since(tenant.clone(), since, Box::pin(read)).await?
+        else {
+            return Ok(None);
+        };
+        let load = Box::pin(async { Ok((revision, self.load(tenant).await?)) });
+        let copy = self.copies.get_matching(tenant.clone(), |(of, _)| *of == revision, load);
+        Ok(Some(copy.await?.1))
+    }
+
+    async fn load(&self, tenant: &TenantId) -> Result<Arc<Active>, Refusal> {
+        let mut active = Active::default();
+        for subscription in self.all(tenant).await? {
+            if subscription.state == State::Active {
+                let receivers = active.0.entry(subscription.conversation).or_default();
+                let requests = Semaphore::new(REQUESTS_OPEN_MAX);
+                receivers.push(Arc::new(Receiver { subscription, requests }));
+            }
+        }
+        Ok(Arc::new(active))
+    }
+
+    pub(super) async fn all(&self, tenant: &TenantId) -> Result<Vec<Subscription>, Refusal> {
+        let entries = self.table(tenant).list::<Vec<Subscription>>(OF_USER).await?;
+        Ok(entries.into_iter().flat_map(|(_, of_user)| of_user).collect())
+    }
+
+    pub(super) async fn of_user(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<Vec<Subscription>, Refusal> {
+        Ok(self.table(tenant).get(&format!("{OF_USER}{user}")).await?.unwrap_or_default())
+    }
+
+    /// Changes a user's subscriptions. Returns when no node uses an older copy.
+    pub(super) async fn update(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+        change: impl Fn(&mut Vec<Subscription>) -> Result<(), Refusal> + Send + Sync,
+    ) -> Result<(), Refusal> {
+        let table = self.table(tenant);
+        let update = |stored: Option<Vec<Subscription>>| {
+            let mut subscriptions = stored.unwrap_or_default();
+            change(&mut subscriptions)?;
+            Ok((!subscriptions.is_empty()).then_some(subscriptions))
+        };
+        table.update(&format!("{OF_USER}{user}"), update).await?;
+        table.put(REVISION, &rand::random::<u64>()).await?;
+        tokio::time::sleep(LEASE + CLOCK_SKEW).await;
+        Ok(())
+    }
+
+    pub(super) async fn disable(
+        &self,
+        tenant: &TenantId,
+        subscription: &Subscription,
+        state: State,
+    ) -> Result<(), Refusal> {
+        let disable = |all: &mut Vec<Subscription>| {
+            all.iter_mut().filter(|it| it.id == subscription.id).for_each(|it| it.state = state);
+            Ok(())
+        };
+        tracing::info!(%tenant, subscription = subscription.id, ?state, "disabling a subscription");
+        self.update(tenant, &subscription.owner, disable).await
+    }
+
+    fn table(&self, tenant: &TenantId) -> Table {
+        self.site.table(tenant, "hooks/subscriptions")
+    }
+}

@@ -1,0 +1,51 @@
+//! The edge calls this before a send with attachments. It describes the files, and notes in each
+//! record where the message will be. That keeps the file, and lets a recipient find the message.
+
+use std::sync::Arc;
+
+use futures_util::future::{try_join, try_join_all};
+use service::{Call, Reply};
+use tasks::clock::unix_ms;
+use wire::ErrorCode;
+use wire::client::AttachmentPayload;
+use wire::command::{Actor, Answer, Query, Refusal};
+
+use crate::access;
+use crate::record::Reference;
+use crate::shared::{File, Shared, not_found};
+
+/// The path is the conversation, the message id, and the media ids.
+pub(super) async fn attach(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let (sender, message_id) = (&call.actor()?, call.path(1)?);
+    let conversation = shared.site.conversation(&sender.tenant, call.path(0)?)?;
+    let files = call.head.path[2..].iter().map(|id| shared.file(&sender.tenant, id));
+    let files = files.collect::<Result<Vec<_>, _>>()?;
+    // It also refuses a sender who is no member.
+    let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
+    let head = shared.site.query(conversation, Some(sender.clone()), empty_page);
+    let described = try_join_all(files.iter().map(|file| describe(file, sender)));
+    let (Answer::History { head_seq, .. }, described) = try_join(head, described).await? else {
+        return Err(Refusal::new(ErrorCode::Internal, "the owner gave another answer"));
+    };
+    let pending = Reference::Pending { conversation, after_seq: head_seq, at_ms: unix_ms() };
+    try_join_all(files.iter().map(|file| refer(file, message_id, pending))).await?;
+    Ok(Reply::json(200, &described))
+}
+
+async fn describe(file: &File, sender: &Actor) -> Result<AttachmentPayload, Refusal> {
+    let record = access::readable(file, sender).await?;
+    let not_ready = || Refusal::new(ErrorCode::BadRequest, "attachments: a file is not ready");
+    let content = record.content().ok_or_else(not_ready)?;
+    Ok(AttachmentPayload {
+        media_id: file.id.to_string(),
+        name: Some(record.declared.name.clone()),
+        content_type: Some(content.content_type.clone()),
+        bytes: Some(content.bytes),
+        width: content.image.as_ref().map(|image| image.width),
+        height: content.image.as_ref().map(|image| image.height),
+    })
+}
+
+async fn refer(file: &File, message_id: &str, pending: Reference) -> Result<(), Refusal> {
+    file.change(|record| record.refer(message_id, pending)).await?.map(drop).ok_or_else(not_found)
+}

@@ -1,0 +1,124 @@
+//! `/v1/blobs/{ticket}`: bytes that the edge streams. The ticket is the only credential.
+
+use std::sync::Arc;
+
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
+use service::slots::Permit;
+use service::{Body, Call, Reply};
+use tasks::clock::unix_ms;
+use wire::ErrorCode;
+use wire::command::Refusal;
+use wire::service::{CallHead, locate};
+
+use super::uploads::check_open;
+use crate::inspect::{OPAQUE, disposition};
+use crate::record::Record;
+use crate::shared::{File, Shared, not_found};
+use crate::storage::{self, failed};
+use crate::ticket::{Action, Ticket, Variant};
+
+/// Of one user at one node. Full: `overloaded`. A client decides how long a transfer lasts, so one
+/// user must not get all of the tenant's calls.
+const TRANSFERS_MAX: usize = 24;
+
+pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let Action::Write(part) = ticket.action else { return Err(invalid()) };
+    check_open(&record)?;
+    let _permit = begin_transfer(&file, ticket)?;
+    let mut body = exactly(call.body, record.part_bytes(part).ok_or_else(invalid)?);
+    let writer = file.storage().await?.writer(file.keys.part(part), OPAQUE, "attachment");
+    writer.put_stream(&mut body).await?;
+    Ok(Reply::stream(200, stream::empty().boxed()))
+}
+
+pub(super) async fn get(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
+    let range = call.header("range").and_then(parse_range);
+    let (file, record, ticket) = admit(shared, &call.head).await?;
+    let Action::Read(variant) = ticket.action else { return Err(invalid()) };
+    let content = record.content().ok_or_else(not_found)?;
+    let (objects, key) =
+        (&file.storage().await?.objects, file.keys.object(&content.attempt, variant));
+    let (content_type, size) = match variant {
+        Variant::Full => (&content.content_type, content.bytes),
+        Variant::Thumbnail => {
+            let image = content.image.as_ref().ok_or_else(not_found)?;
+            (&image.thumbnail_type, objects.head(&key).await.map_err(failed)?.size)
+        }
+    };
+    let wanted = range.as_ref().map_or(0..size, |range| range.as_range(size).unwrap_or_default());
+    if wanted.is_empty() {
+        let reply = Reply::stream(416, stream::empty().boxed());
+        return Ok(reply.header("content-range", format!("bytes */{size}")));
+    }
+    // A single chunk waits for no client, and a page loads many thumbnails at once.
+    let is_long = wanted.end - wanted.start > service::CHUNK_BYTES as u64;
+    let permit = is_long.then(|| begin_transfer(&file, ticket)).transpose()?;
+    let options = GetOptions { range: Some(wanted.clone().into()), ..GetOptions::default() };
+    let body = storage::stream(objects.get_opts(&key, options).await.map_err(failed)?);
+    let body = body
+        .inspect(move |_| {
+            let _held = &permit;
+        })
+        .boxed();
+    let reply = match range {
+        Some(_) => Reply::stream(206, body)
+            .header("content-range", format!("bytes {}-{}/{size}", wanted.start, wanted.end - 1)),
+        None => Reply::stream(200, body),
+    };
+    Ok(reply
+        .header("content-type", content_type.as_str())
+        .header("content-length", wanted.end - wanted.start)
+        .header("content-disposition", disposition(&record.declared.name, content.image.is_some()))
+        .header("accept-ranges", "bytes")
+        .header("cache-control", format!("private, max-age={}", shared.config.url_ttl_s))
+        // The edge's origin is the chat page's: nothing from here may run in it.
+        .header("x-content-type-options", "nosniff")
+        .header("content-security-policy", "default-src 'none'; sandbox"))
+}
+
+async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, Ticket), Refusal> {
+    let text = head.path.first().and_then(|locator| Some(locate(locator)?.2));
+    let (ticket, signature) = text.and_then(Ticket::parse).ok_or_else(invalid)?;
+    let file = shared.file(&head.tenant, &ticket.id.to_string())?;
+    let record = file.record().await?.ok_or_else(not_found)?;
+    if !ticket.is_valid(&signature, &record.key, unix_ms()) {
+        return Err(invalid());
+    }
+    Ok((file, record, ticket))
+}
+
+fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit, Refusal> {
+    file.lane.transfers.take(ticket.holder.to_string(), TRANSFERS_MAX)
+}
+
+fn invalid() -> Refusal {
+    Refusal::new(ErrorCode::Forbidden, "the URL is invalid or has expired")
+}
+
+/// Fails unless the body has exactly so many bytes.
+fn exactly(body: Body, bytes: u64) -> Body {
+    stream::try_unfold((body, bytes), move |(mut body, left)| async move {
+        let wrong = |code| Refusal::new(code, format!("this URL takes exactly {bytes} bytes"));
+        let Some(chunk) = body.try_next().await? else {
+            return if left == 0 { Ok(None) } else { Err(wrong(ErrorCode::BadRequest)) };
+        };
+        let left =
+            left.checked_sub(chunk.len() as u64).ok_or_else(|| wrong(ErrorCode::TooLarge))?;
+        Ok(Some((chunk, (body, left))))
+    })
+    .boxed()
+}
+
+/// One range of RFC 9110, section 14.1.2. None: the header is ignored.
+fn parse_range(header: &str) -> Option<GetRange> {
+    match header.strip_prefix("bytes=")?.split_once('-')? {
+        ("", length) => length.parse().ok().map(GetRange::Suffix),
+        (first, "") => first.parse().ok().map(GetRange::Offset),
+        (first, last) => {
+            let (first, last): (u64, u64) = (first.parse().ok()?, last.parse().ok()?);
+            (first <= last).then(|| GetRange::Bounded(first..last.saturating_add(1)))
+        }
+    }
+}

@@ -1,0 +1,127 @@
+//! The one place that makes URLs: presigned ones of a bucket, or tickets of the edge.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use http::Method;
+use serde::Deserialize;
+use service::Call;
+use tasks::clock::unix_ms;
+use wire::client::media::{MediaPayload, MediaState, Upload, UploadPart, UploadResponse};
+use wire::command::Refusal;
+use wire::service::locator;
+
+use crate::inspect::OPAQUE;
+use crate::record::{Record, State, WHOLE};
+use crate::shared::{File, not_found};
+use crate::storage::{Backend, failed};
+use crate::ticket::{Action, Ticket, Variant, holder};
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    /// The URLs lead to the edge, even where a bucket holds the file.
+    #[serde(default)]
+    proxy: bool,
+}
+
+pub(super) struct Links<'a> {
+    file: &'a File,
+    /// The bucket that the client talks to. None: it talks to the edge.
+    direct: Option<&'a Backend>,
+    edge_url: String,
+    holder: u32,
+    expires_at_ms: u64,
+}
+
+impl<'a> Links<'a> {
+    pub(super) fn new(file: &'a File, call: &Call) -> Result<Self, Refusal> {
+        let Parameters { proxy } = call.parameters()?;
+        Ok(Self {
+            file,
+            direct: file.bucket().filter(|_| !proxy).map(|bucket| &bucket.backend),
+            edge_url: call.head.public_url.trim_end_matches('/').to_owned(),
+            holder: holder(&call.actor()?.user),
+            expires_at_ms: unix_ms() + u64::from(file.shared.config.url_ttl_s) * 1000,
+        })
+    }
+
+    pub(super) async fn upload(
+        &self,
+        record: &Record,
+        arrived: &BTreeMap<u64, u64>,
+    ) -> Result<UploadResponse, Refusal> {
+        let mut parts = Vec::new();
+        for (number, range) in record.parts() {
+            let (offset, bytes) = (range.start, range.end - range.start);
+            let url = self.url(record, Action::Write(number)).await?;
+            parts.push(UploadPart {
+                offset,
+                bytes,
+                url,
+                uploaded: arrived.get(&number) == Some(&bytes),
+            });
+        }
+        let mut headers = BTreeMap::from([("content-type".to_owned(), OPAQUE.to_owned())]);
+        if let Some(Backend::Bucket { put_headers, .. }) = self.direct {
+            headers.extend(put_headers.iter().map(|&(name, value)| (name.into(), value.into())));
+        }
+        let (url, expires_at_ms) =
+            (self.url(record, Action::Write(WHOLE)).await?, self.expires_at_ms);
+        let upload = Upload { method: Method::PUT.to_string(), url, headers, expires_at_ms, parts };
+        Ok(UploadResponse { media_id: self.file.id.to_string(), upload })
+    }
+
+    pub(super) async fn describe(&self, record: &Record) -> Result<MediaPayload, Refusal> {
+        let (state, reason) = match record.state {
+            State::Uploading => (MediaState::Uploading, None),
+            State::Scanning => (MediaState::Scanning, None),
+            State::Ready(_) => (MediaState::Ready, None),
+            State::Rejected(reason) => (MediaState::Rejected, Some(reason.code().to_owned())),
+        };
+        let (declared, content) = (&record.declared, record.content());
+        let image = content.and_then(|content| content.image.as_ref());
+        let (mut url, mut thumbnail_url) = (None, None);
+        if content.is_some() {
+            url = Some(self.url(record, Action::Read(Variant::Full)).await?);
+        }
+        if image.is_some() {
+            thumbnail_url = Some(self.url(record, Action::Read(Variant::Thumbnail)).await?);
+        }
+        Ok(MediaPayload {
+            media_id: self.file.id.to_string(),
+            state,
+            name: declared.name.clone(),
+            content_type: content.map_or(&declared.content_type, |it| &it.content_type).clone(),
+            bytes: content.map_or(declared.bytes, |content| content.bytes),
+            sha256: content.map(|content| content.sha256.clone()),
+            width: image.map(|image| image.width),
+            height: image.map(|image| image.height),
+            url,
+            thumbnail_url,
+            expires_at_ms: content.map(|_| self.expires_at_ms),
+            reason,
+        })
+    }
+
+    async fn url(&self, record: &Record, action: Action) -> Result<String, Refusal> {
+        let File { shared, tenant, zone, id, keys, .. } = self.file;
+        let Some(Backend::Bucket { signer, .. }) = self.direct else {
+            let ticket =
+                Ticket { id: *id, action, expires_at_ms: self.expires_at_ms, holder: self.holder };
+            let ticket = locator(tenant, self.file.folder_region(), &ticket.sign(&record.key));
+            return Ok(format!("{}/v1/blobs/{ticket}", self.edge_url));
+        };
+        let (method, key) = match action {
+            Action::Write(part) => (Method::PUT, keys.part(part)),
+            Action::Read(variant) => (
+                Method::GET,
+                keys.object(&record.content().ok_or_else(not_found)?.attempt, variant),
+            ),
+        };
+        let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
+        let url = signer.signed_url(method, &key, ttl).await.map_err(failed)?;
+        shared.site.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
+        Ok(url.into())
+    }
+}

@@ -1,0 +1,99 @@
+//! An upload: announced, perhaps resumed, completed. Only its owner sees it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, PoisonError};
+use std::time::Duration;
+
+use service::{Call, Reply};
+use tasks::clock::unix_ms;
+use wire::ErrorCode;
+use wire::client::media::CreateMedia;
+use wire::command::{Actor, Refusal};
+
+use super::links::Links;
+use crate::config::ScannerConfig;
+use crate::id::MediaId;
+use crate::record::{Record, State, check_declared};
+use crate::shared::{File, Shared, not_found, random_hex};
+use crate::{pipeline, quota, scanner};
+
+/// `complete` waits so long for the verdict, then answers `scanning`.
+const VERDICT_WAIT: Duration = Duration::from_secs(5);
+
+/// `POST /v1/media`
+pub(super) async fn create(shared: &Arc<Shared>, mut call: Call) -> Result<Reply, Refusal> {
+    let id = MediaId::new(shared.site.node.region, unix_ms(), rand::random()).to_string();
+    let file = shared.file(&call.head.tenant, &id)?;
+    let (links, owner) = (Links::new(&file, &call)?, call.actor()?.user);
+    let declared: CreateMedia = call.json().await?;
+    let mut bytes_max = shared.config.bytes_max;
+    if let Some(ScannerConfig::Http { .. }) = shared.config.scanner {
+        bytes_max = bytes_max.min(scanner::HTTP_BYTES_MAX);
+    }
+    check_declared(&declared, bytes_max)?;
+    let record = Record::new(owner, declared, random_hex(), unix_ms());
+    let response = links.upload(&record, &BTreeMap::new()).await?;
+    let allowances = || file.lane.allowances.lock().unwrap_or_else(PoisonError::into_inner);
+    let (owner, bytes) = (&record.owner, record.declared.bytes);
+    allowances().take(owner, bytes, &shared.config, unix_ms())?;
+    announce(&file, &record).await.inspect_err(|_| allowances().refund(owner, bytes))?;
+    Ok(Reply::json(201, &response))
+}
+
+/// The marker comes before the record, so the sweeper finds every file.
+async fn announce(file: &File, record: &Record) -> Result<(), Refusal> {
+    file.storage().await?.mark(&file.keys.due_marker).await?;
+    quota::reserve(file, record.declared.bytes).await?;
+    let stored = file.table().put(&file.id.to_string(), record).await;
+    if stored.is_err() {
+        quota::release(file, record.declared.bytes).await?;
+    }
+    stored
+}
+
+/// `GET /v1/media/{id}/upload`
+pub(super) async fn resume(file: File, call: Call) -> Result<Reply, Refusal> {
+    let links = Links::new(&file, &call)?;
+    let record = owned(&file, &call.actor()?).await?;
+    check_open(&record)?;
+    let arrived = file.storage().await?.arrived(&file.keys).await?;
+    Ok(Reply::json(200, &links.upload(&record, &arrived).await?))
+}
+
+/// `POST /v1/media/{id}/complete`
+pub(super) async fn complete(file: File, call: Call) -> Result<Reply, Refusal> {
+    let (links, actor) = (Links::new(&file, &call)?, &call.actor()?);
+    let mut record = owned(&file, actor).await?;
+    if record.state == State::Uploading {
+        let storage = file.storage().await?;
+        if record.sources(&storage.arrived(&file.keys).await?).is_none() {
+            return Err(Refusal::new(ErrorCode::Conflict, "bytes are missing; resume the upload"));
+        }
+        storage.mark(&file.keys.scan_marker).await?;
+        let close = |record: &mut Record| {
+            if record.state == State::Uploading {
+                record.state = State::Scanning;
+            }
+            Ok(())
+        };
+        record = file.change(close).await?.ok_or_else(not_found)?;
+    }
+    if record.state == State::Scanning
+        && let Some(check) = pipeline::begin(&file)
+        && tokio::time::timeout(VERDICT_WAIT, check).await.is_ok()
+    {
+        record = owned(&file, actor).await?;
+    }
+    Ok(Reply::json(200, &links.describe(&record).await?))
+}
+
+pub(super) fn check_open(record: &Record) -> Result<(), Refusal> {
+    match record.state == State::Uploading {
+        true => Ok(()),
+        false => Err(Refusal::new(ErrorCode::Conflict, "the upload is completed")),
+    }
+}
+
+async fn owned(file: &File, actor: &Actor) -> Result<Record, Refusal> {
+    file.record().await?.filter(|record| record.owner == actor.user).ok_or_else(not_found)
+}

@@ -1,0 +1,185 @@
+//! Removes files that nothing uses, and restarts checks that a crash or a dead scanner left.
+//!
+//! Markers in the storage name the work, so a sweep never reads the records of settled files. Every
+//! node of a region sweeps; the steps are idempotent. The record goes first and the marker last.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::stream::BoxStream;
+use futures_util::{StreamExt as _, TryStreamExt as _};
+use object_store::path::Path;
+use tasks::clock::unix_ms;
+use topology::world::Tenant;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{ErrorCode, RegionId, TenantId};
+
+use crate::record::{Record, Reference, State};
+use crate::shared::{File, Shared};
+use crate::storage::{DUE_MARKERS, SCAN_MARKERS, Storage, failed};
+use crate::{access, pipeline, quota};
+
+/// Files whose region was unreachable when their last message was deleted, by `REGION/STRIPE`.
+/// A value holds some 3,000 ids. Full: the consumer waits.
+const DEFERRED: &str = "media/deferred";
+/// The consumer waits so long for a review before it defers it.
+const REVIEW_TIMEOUT: Duration = Duration::from_secs(5);
+const REVIEWS_AT_ONCE: usize = 8;
+
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let (world, region) = (&shared.site.world, shared.site.node.region);
+    loop {
+        tokio::time::sleep(Duration::from_secs(shared.config.sweep_interval_s.into())).await;
+        for tenant in &world.current_tenants() {
+            if world.zones_of(region).any(|zone| zone.id == tenant.zone)
+                && let Err(error) = sweep(&shared, tenant).await
+            {
+                tracing::warn!(%error, tenant = %tenant.id, "media sweep failed, retrying with the next");
+            }
+        }
+    }
+}
+
+async fn sweep(shared: &Arc<Shared>, tenant: &Tenant) -> Result<(), Refusal> {
+    let Some(storage) = shared.used_storage(tenant.zone).await? else { return Ok(()) };
+    let older = |area, age_s| marked(shared, storage, &tenant.id, area, cutoff_ms(age_s));
+    let mut unfinished = older(SCAN_MARKERS, shared.config.sweep_interval_s);
+    while let Some(file) = unfinished.try_next().await? {
+        pipeline::begin(&file);
+    }
+    let due = older(DUE_MARKERS, shared.config.orphan_ttl_s);
+    due.try_for_each_concurrent(REVIEWS_AT_ONCE, |file| async move {
+        if let Err(error) = settle(&file).await {
+            tracing::warn!(%error, media = %file.id, "media review failed, retrying with the next sweep");
+        }
+        Ok(())
+    })
+    .await?;
+    let table = shared.site.table(&tenant.id, DEFERRED);
+    let deferred = table.list::<BTreeSet<String>>(&prefix(shared.site.node.region)).await?;
+    for (key, ids) in deferred {
+        for id in &ids {
+            review(&shared.file(&tenant.id, id)?).await?;
+        }
+        let rest = |all: Option<BTreeSet<String>>| {
+            Ok(all.map(|all| &all - &ids).filter(|it| !it.is_empty()))
+        };
+        table.update(&key, rest).await?;
+    }
+    Ok(())
+}
+
+/// The files whose markers are no newer than the cutoff.
+fn marked(
+    shared: &Arc<Shared>,
+    storage: &Storage,
+    tenant: &TenantId,
+    area: &str,
+    cutoff_ms: u64,
+) -> BoxStream<'static, Result<File, Refusal>> {
+    let markers = storage.objects.list(Some(&Path::from_iter([area, tenant.as_str()])));
+    let (shared, tenant) = (shared.clone(), tenant.clone());
+    let files = markers.map_err(failed).try_filter_map(move |marker| {
+        let is_old = marker.last_modified.timestamp_millis().unsigned_abs() <= cutoff_ms;
+        let id = marker.location.filename().filter(|_| is_old);
+        std::future::ready(Ok(id.and_then(|id| shared.file(&tenant, id).ok())))
+    });
+    files.boxed()
+}
+
+/// A posted file needs no marker: the deletion of its last message asks for a review.
+async fn settle(file: &File) -> Result<(), Refusal> {
+    let posted = file.record().await?.filter(Record::is_posted);
+    if let Some(content) = posted.as_ref().and_then(Record::content) {
+        let storage = file.storage().await?;
+        storage.delete_under(&file.keys.incoming).await?;
+        storage.keep_only(&file.keys, &content.attempt).await?;
+        storage.delete(&file.keys.due_marker).await?;
+        // A deletion may have renewed the marker meanwhile.
+        if file.record().await?.is_some_and(|record| record.is_posted()) {
+            return Ok(());
+        }
+    }
+    review(file).await
+}
+
+/// Has the file reviewed by a node that reaches its bytes, now or with a later sweep.
+pub(crate) async fn request_review(file: &File) -> Result<(), Refusal> {
+    let site = &file.shared.site;
+    // A call runs to its end, so the timeout cannot cut a review between record and quota.
+    let head = CallHead::new("media", "review", file.tenant.clone());
+    let head = CallHead { region: file.folder_region(), path: vec![file.id.to_string()], ..head };
+    let reviewed = tokio::time::timeout(REVIEW_TIMEOUT, site.call(head, service::body("")));
+    if matches!(reviewed.await, Ok(Ok(_))) {
+        return Ok(());
+    }
+    let key = format!("{}{:x}", prefix(file.id.region()), file.id.stripe());
+    let add = |ids: Option<BTreeSet<String>>| {
+        Ok(Some(ids.into_iter().flatten().chain([file.id.to_string()]).collect()))
+    };
+    site.table(&file.tenant, DEFERRED).update(&key, add).await.map(drop)
+}
+
+/// Removes the file unless something uses it. A file that stays is looked at again later.
+pub(crate) async fn review(file: &File) -> Result<(), Refusal> {
+    let storage = file.storage().await?;
+    storage.mark(&file.keys.due_marker).await?;
+    let mut may_get_writes = false;
+    if let Some(record) = file.record().await? {
+        if !is_unused(file, record.clone()).await? || !delete_record(file, &record).await? {
+            return Ok(());
+        }
+        may_get_writes = record.created_ms > cutoff_ms(file.shared.config.orphan_ttl_s)
+            || record.state == State::Uploading;
+    }
+    storage.delete_under(&file.keys.incoming).await?;
+    storage.delete_under(&file.keys.attempts).await?;
+    // A presigned URL may still write. The marker then brings one more sweep.
+    if may_get_writes { Ok(()) } else { storage.delete(&file.keys.due_marker).await }
+}
+
+async fn is_unused(file: &File, mut record: Record) -> Result<bool, Refusal> {
+    let cutoff_ms = cutoff_ms(file.shared.config.orphan_ttl_s);
+    for reference in std::mem::take(&mut record.references).into_values() {
+        let is_certain = match reference {
+            Reference::Posted { .. } => true,
+            Reference::Pending { at_ms, .. } => at_ms > cutoff_ms,
+            Reference::Avatar { .. } => false,
+        };
+        if is_certain || access::shows(file, reference, None).await? {
+            return Ok(false);
+        }
+    }
+    if !record.is_orphan(cutoff_ms) {
+        return Ok(false);
+    }
+    Ok(record.content().is_none() || !access::is_owners_avatar(file, &record).await?)
+}
+
+/// False: the record has changed, perhaps by a send, or another node was first.
+async fn delete_record(file: &File, judged: &Record) -> Result<bool, Refusal> {
+    let delete = |current: Option<Record>| match current.as_ref() == Some(judged) {
+        true => Ok(None),
+        false => Err(Refusal::new(ErrorCode::Conflict, "the record has changed")),
+    };
+    match file.table().update(&file.id.to_string(), delete).await {
+        Err(refusal) if refusal.code == ErrorCode::Conflict => return Ok(false),
+        deleted => deleted?,
+    };
+    metrics::counter!("hearth_media_removed_total").increment(1);
+    // A rejection has released the bytes already.
+    if !matches!(judged.state, State::Rejected(_)) {
+        quota::release(file, judged.declared.bytes).await?;
+    }
+    Ok(true)
+}
+
+fn prefix(region: RegionId) -> String {
+    format!("{}/", region.0)
+}
+
+fn cutoff_ms(age_s: u32) -> u64 {
+    unix_ms().saturating_sub(u64::from(age_s) * 1000)
+}

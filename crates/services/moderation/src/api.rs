@@ -1,0 +1,156 @@
+//! The calls that edges pass on: checks the role, reads the request, and shapes the reply.
+
+use async_trait::async_trait;
+use serde::{Deserialize, Serialize};
+use serde_json::json;
+use service::journal::EntryId;
+use service::suspensions::Suspensions;
+use service::{Call, Handler, Reply, Site, audit};
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::{ErrorCode, UserId};
+
+use crate::reports::{Reports, State, actions, intake};
+use crate::rules::Rule;
+use crate::{Config, suspensions, tenants};
+
+const MODERATORS: &[&str] = &["moderator", "tenant_admin"];
+/// Rules are for admins alone: a classifier gets every message of the tenant.
+const ADMINS: &[&str] = &["tenant_admin"];
+/// So many reports with the largest evidence fit into a reply.
+const PAGE_MAX: u16 = 50;
+
+pub(crate) struct Api {
+    pub(crate) site: Site,
+    pub(crate) config: Config,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct ReportsQuery {
+    state: Option<State>,
+    limit: Option<u16>,
+    cursor: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct AuditQuery {
+    limit: Option<u16>,
+    cursor: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct RuleList {
+    rules: Vec<Rule>,
+}
+
+#[async_trait]
+impl Handler for Api {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        match call.operation() {
+            "report" => self.report(call).await,
+            "reports" => self.reports(call).await,
+            "resolve" => self.resolve(call).await,
+            "erase_evidence" => self.erase_evidence(call).await,
+            "suspensions" => self.suspensions(call).await,
+            "suspend" => self.suspend(call).await,
+            "lift" => self.lift(call).await,
+            "rules" => self.rules(call).await,
+            "set_rules" => self.set_rules(call).await,
+            "audit" => self.audit(call).await,
+            // No route leads here: an edge asks for itself.
+            "poll_suspensions" => suspensions::poll(&self.site, call).await,
+            _ => Err(call.unknown()),
+        }
+    }
+}
+
+impl Api {
+    async fn report(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let (request, actor) = (call.json().await?, call.actor()?);
+        let id = intake::file(&self.site, &actor, request, self.config.reports_per_day).await?;
+        Ok(Reply::json(201, &json!({"report_id": id.to_string()})))
+    }
+
+    async fn reports(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let ReportsQuery { state, limit, cursor } = call.parameters()?;
+        let (after, limit) = page(cursor, limit)?;
+        let page = Reports::of(&self.site, &call.head.tenant).page(state, after, limit).await?;
+        Ok(Reply::json(200, &page))
+    }
+
+    async fn resolve(&self, mut call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let (request, actor, id) = (call.json().await?, call.actor()?, call.path(0)?.parse()?);
+        Ok(Reply::json(200, &actions::resolve(&self.site, &actor, id, request).await?))
+    }
+
+    async fn erase_evidence(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(ADMINS)?;
+        let (actor, id) = (call.actor()?, call.path(0)?.parse()?);
+        actions::erase_evidence(&self.site, &actor, &id).await?;
+        Ok(Reply::empty())
+    }
+
+    async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let list = Suspensions::of(&self.site, &call.head.tenant).list(unix_ms()).await?;
+        Ok(Reply::json(200, &json!({"suspensions": list})))
+    }
+
+    async fn suspend(&self, mut call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let (request, actor, user) = (call.json().await?, call.actor()?, user_in_path(&call)?);
+        Ok(Reply::json(200, &suspensions::suspend(&self.site, &actor, user, request).await?))
+    }
+
+    async fn lift(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let (actor, user) = (call.actor()?, user_in_path(&call)?);
+        suspensions::lift(&self.site, &actor, &user).await?;
+        Ok(Reply::empty())
+    }
+
+    async fn rules(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(ADMINS)?;
+        let stored = tenants::read_rules(&self.site, &call.head.tenant).await?;
+        Ok(Reply::json(200, &RuleList { rules: stored.into_iter().map(|it| it.rule).collect() }))
+    }
+
+    async fn set_rules(&self, mut call: Call) -> Result<Reply, Refusal> {
+        call.require(ADMINS)?;
+        let (list, actor) = (call.json::<RuleList>().await?, call.actor()?);
+        tenants::write_rules(&self.site, &actor, &list.rules).await?;
+        Ok(Reply::json(200, &list))
+    }
+
+    async fn audit(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(MODERATORS)?;
+        let AuditQuery { limit, cursor } = call.parameters()?;
+        let (after, limit) = page(cursor, limit)?;
+        let page = audit::page(&self.site, &call.head.tenant, after.as_ref(), limit).await?;
+        let next = page.get(usize::from(limit) - 1).map(|(id, _)| id.to_string());
+        let entries: Vec<_> = page.into_iter().map(|(_, entry)| entry).collect();
+        Ok(Reply::json(200, &json!({"entries": entries, "next": next})))
+    }
+}
+
+fn page(cursor: Option<String>, limit: Option<u16>) -> Result<(Option<EntryId>, u16), Refusal> {
+    let limit = limit.unwrap_or(PAGE_MAX);
+    if !(1..=PAGE_MAX).contains(&limit) {
+        return Err(bad_request(format!("limit is not within 1 and {PAGE_MAX}")));
+    }
+    let after = cursor.map(|cursor| cursor.parse()).transpose();
+    Ok((after.map_err(|_| bad_request("cursor is not one that this API gave"))?, limit))
+}
+
+fn user_in_path(call: &Call) -> Result<UserId, Refusal> {
+    UserId::new(call.path(0)?).map_err(|error| bad_request(error.to_string()))
+}
+
+fn bad_request(message: impl Into<String>) -> Refusal {
+    Refusal::new(ErrorCode::BadRequest, message)
+}

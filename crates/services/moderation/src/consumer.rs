@@ -1,0 +1,74 @@
+//! Follows a shard's log, and starts a [check] for each message and edit of a tenant with
+//! rules. It waits for no table and no classifier itself.
+
+mod batch;
+mod check;
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use conversation::log::LogFrame;
+use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+use wire::change::{Change, Event, Message};
+
+use self::batch::Batch;
+use self::check::Check;
+use crate::rules::rates::RecentSends;
+use crate::tenants::Tenants;
+
+/// Older changes are not checked: a new consumer starts at the beginning of the log.
+const AGE_MS_MAX: u64 = 24 * 3_600_000;
+
+pub(crate) struct RuleConsumer {
+    tenants: Arc<Tenants>,
+    sends: RecentSends,
+    batch: Batch,
+}
+
+impl RuleConsumer {
+    pub(crate) fn new(tenants: Arc<Tenants>) -> Self {
+        Self { tenants, sends: RecentSends::new(), batch: Batch::default() }
+    }
+}
+
+#[async_trait]
+impl Consumer for RuleConsumer {
+    fn name(&self) -> &'static str {
+        "moderation"
+    }
+
+    async fn frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        _: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        let (seen, oldest_ms) = (Instant::now(), unix_ms().saturating_sub(AGE_MS_MAX));
+        let (site, mut started) = (&self.tenants.site, Vec::new());
+        for change in &frame.changes {
+            let (conversation, ts_ms) = (change.conversation, change.ts_ms);
+            let Some(message) = content(change).filter(|_| ts_ms >= oldest_ms) else { continue };
+            let tenant = self.tenants.of(site.tenant_of(change).await?);
+            if tenant.cached_rules(seen).is_some_and(|set| set.rules().is_empty()) {
+                continue;
+            }
+            // A salvage appends in one moment what was sent over a long time.
+            let earlier_ms = if message.revision.is_none() && !message.recovered {
+                self.sends.note(conversation, &message.sender, ts_ms)
+            } else {
+                Vec::new()
+            };
+            let (ver, message) = (change.ver, message.clone());
+            let check = Check { conversation, ver, ts_ms, message, earlier_ms, seen };
+            started.extend(tenant.checks.start(&site.tasks, check.run(tenant.clone())).await);
+        }
+        Ok(self.batch.add(started))
+    }
+}
+
+/// The message that a change sends or edits.
+fn content(change: &Change) -> Option<&Message> {
+    let edited = if let Event::Revised(it) = &change.event { Some(&it.message) } else { None };
+    edited.or(change.event.message()).filter(|message| !message.is_deleted())
+}

@@ -1,0 +1,109 @@
+//! Checks one message or edit, and carries out the verdict. Every step may be repeated.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde_json::json;
+use service::audit;
+use tasks::Backoff;
+use tokio::time::Instant;
+use wire::change::Message;
+use wire::command::{Actor, Refusal};
+use wire::{ConversationId, UserId};
+
+use crate::reports::evidence::Evidence;
+use crate::reports::{Report, Reports, actions};
+use crate::rules::{Rule, RuleSet, Subject, Verdict};
+use crate::tenants::Tenant;
+use crate::tenants::checks::count_unchecked;
+
+/// Members see this user in `deleted_by` when a rule removes a message.
+const RULES_USER: &str = "moderation";
+
+pub(super) struct Check {
+    pub(super) conversation: ConversationId,
+    pub(super) ver: u64,
+    pub(super) ts_ms: u64,
+    pub(super) message: Message,
+    /// See [`Subject::earlier_ms`].
+    pub(super) earlier_ms: Vec<u64>,
+    /// When the consumer got the frame.
+    pub(super) seen: Instant,
+}
+
+impl Check {
+    pub(super) async fn run(self, tenant: Arc<Tenant>) {
+        let checked = async {
+            let rules = retry(|| tenant.rules(self.seen)).await?;
+            let Some(rule) = self.broken(&tenant, &rules).await else { return Ok(()) };
+            retry(|| Box::pin(self.enforce(&tenant, rule))).await
+        };
+        if let Err(Refusal { code, .. }) = checked.await {
+            count_unchecked("refused");
+            let (conversation, seq) = (self.conversation, self.message.seq);
+            tracing::warn!(%conversation, seq, %code, "a check was refused and is left out");
+        }
+    }
+
+    /// The strictest rule that the message breaks.
+    async fn broken<'a>(&self, tenant: &Tenant, rules: &'a RuleSet) -> Option<&'a Rule> {
+        let Self { conversation, ts_ms, message, earlier_ms, .. } = self;
+        let text = message.draft.body.text().unwrap_or_default();
+        let broken = rules.broken_by(&Subject { text, ts_ms: *ts_ms, earlier_ms });
+        let Some((rule, classifier)) = rules.classifier(*ts_ms) else { return broken };
+        if text.is_empty() || broken.is_some_and(|broken| broken.action >= rule.action) {
+            return broken;
+        }
+        let request = json!({
+            "tenant": tenant.id,
+            "conversation_id": conversation,
+            "seq": message.seq,
+            "sender": message.sender,
+            "body": text,
+        });
+        let request = request.to_string().into();
+        let score = tenant.classifier.score(&tenant.site, &tenant.id, classifier, request).await;
+        if score.is_none() {
+            count_unchecked("classifier");
+        }
+        if score.is_some_and(|score| score >= classifier.threshold) { Some(rule) } else { broken }
+    }
+
+    /// The evidence is durable before the message goes.
+    async fn enforce(&self, tenant: &Tenant, rule: &Rule) -> Result<(), Refusal> {
+        let Self { conversation, ver, ts_ms, ref message, .. } = *self;
+        let (site, verdict) = (&tenant.site, rule.action);
+        let reports = Reports::of(site, &tenant.id);
+        if actions::is_release(&reports, conversation, message).await? {
+            return Ok(());
+        }
+        let report = Report {
+            verdict: Some(verdict),
+            ..Report::new(conversation, message, rule.name.clone(), ts_ms)
+        };
+        let evidence = Evidence::new(message, ts_ms, &[], None);
+        let id = reports.file(&format!("rule/{conversation}/{ver}"), &report, &evidence).await?;
+        if verdict >= Verdict::Hold {
+            let user = UserId::new(RULES_USER).expect("it is a user's name");
+            let actor = Actor { tenant: tenant.id.clone(), user, device: None };
+            actions::remove(site, actor, &report).await?;
+        }
+        let (action, mut detail) = (format!("rule.{}", verdict.as_str()), report.detail(&id));
+        detail["rule"] = json!(rule.name);
+        audit::append(site, &tenant.id, &audit::Entry { ts_ms, by: None, action, detail }).await?;
+        metrics::counter!("hearth_moderation_verdicts_total", "verdict" => verdict.as_str())
+            .increment(1);
+        Ok(())
+    }
+}
+
+/// Repeats a step while it is refused for now.
+async fn retry<T, F: Future<Output = Result<T, Refusal>>>(step: impl Fn() -> F) -> F::Output {
+    let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(10));
+    loop {
+        match step().await {
+            Err(refusal) if refusal.code.is_retryable() => backoff.pause().await,
+            outcome => return outcome,
+        }
+    }
+}

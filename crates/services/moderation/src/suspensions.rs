@@ -1,0 +1,75 @@
+//! Suspends users and lifts suspensions. The edges enforce them: each polls the list.
+
+use std::collections::BTreeMap;
+use std::num::NonZeroU32;
+
+use serde::Deserialize;
+use serde_json::json;
+use service::suspensions::{Suspension, Suspensions};
+use service::{Call, Reply, Site, audit};
+use tasks::clock::unix_ms;
+use wire::command::{Actor, Refusal};
+use wire::{ErrorCode, UserId};
+
+use crate::text::check_reason;
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct SuspendUser {
+    pub(crate) reason: String,
+    /// None: until it is lifted.
+    pub(crate) duration_s: Option<NonZeroU32>,
+}
+
+pub(crate) async fn suspend(
+    site: &Site,
+    moderator: &Actor,
+    user_id: UserId,
+    SuspendUser { reason, duration_s }: SuspendUser,
+) -> Result<Suspension, Refusal> {
+    check_other(moderator, &user_id)?;
+    check_reason(&reason)?;
+    let (by, ts_ms) = (moderator.user.clone(), unix_ms());
+    let until_ms = duration_s.map(|seconds| ts_ms + u64::from(seconds.get()) * 1_000);
+    let detail = json!({"user_id": user_id, "reason": reason, "until_ms": until_ms});
+    let suspension = Suspension { user_id, reason, by, ts_ms, until_ms };
+    Suspensions::of(site, &moderator.tenant).suspend(&suspension).await?;
+    audit::record(site, moderator, "user.suspend", detail).await?;
+    Ok(suspension)
+}
+
+pub(crate) async fn lift(site: &Site, moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+    check_other(moderator, user)?;
+    Suspensions::of(site, &moderator.tenant).lift(user).await?;
+    audit::record(site, moderator, "user.reinstate", json!({"user_id": user})).await
+}
+
+/// Otherwise a moderator could lift their own suspension before their edge learns of it.
+fn check_other(moderator: &Actor, user: &UserId) -> Result<(), Refusal> {
+    if moderator.user == *user {
+        return Err(Refusal::new(ErrorCode::Forbidden, "nobody decides on their own suspension"));
+    }
+    Ok(())
+}
+
+#[derive(Deserialize)]
+struct Poll {
+    /// The version that the edge has.
+    known: Option<u64>,
+}
+
+/// Answers an edge: 204 when its list is current.
+pub(crate) async fn poll(site: &Site, call: Call) -> Result<Reply, Refusal> {
+    let Poll { known } = call.parameters()?;
+    let suspensions = Suspensions::of(site, &call.head.tenant);
+    let version = suspensions.version().await?;
+    if known == Some(version) {
+        return Ok(Reply::empty());
+    }
+    // A tenant's first request waits for this, and most tenants have never suspended anyone.
+    let list = if version == 0 { Vec::new() } else { suspensions.list(unix_ms()).await? };
+    let entry =
+        |it: Suspension| (it.user_id, json!({"reason": it.reason, "until_ms": it.until_ms}));
+    let users: BTreeMap<_, _> = list.into_iter().map(entry).collect();
+    Ok(Reply::json(200, &json!({"version": version, "users": users})))
+}

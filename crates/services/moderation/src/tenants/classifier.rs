@@ -1,0 +1,129 @@
+//! Asks a tenant's HTTP classifier for a message's score. A classifier that fails removes nothing.
+
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::Request;
+use http::header::{AUTHORIZATION, CONTENT_TYPE};
+use serde::Deserialize;
+use service::{Chosen, Site};
+use tasks::Backoff;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+use wire::TenantId;
+
+use crate::rules::Classifier;
+
+const REQUESTS_MAX: usize = 64;
+const TRIES: usize = 3;
+/// For one message, with its wait for a turn and its retries. No check becomes overdue by it.
+const TIMEOUT: Duration = Duration::from_secs(10);
+/// After so many messages in a row without a score, the classifier is left alone for [`PAUSE`].
+const FAILURES_MAX: u32 = 16;
+const PAUSE: Duration = Duration::from_secs(60);
+
+pub(crate) struct ClassifierClient {
+    requests: Semaphore,
+    failures: Mutex<Failures>,
+}
+
+#[derive(Default)]
+struct Failures {
+    in_a_row: u32,
+    last: Option<Instant>,
+}
+
+#[derive(Deserialize)]
+struct Score {
+    score: f64,
+}
+
+impl ClassifierClient {
+    pub(super) fn new() -> Self {
+        Self { requests: Semaphore::new(REQUESTS_MAX), failures: Mutex::default() }
+    }
+
+    /// None: it gave no score.
+    pub(crate) async fn score(
+        &self,
+        site: &Site,
+        tenant: &TenantId,
+        classifier: &Classifier,
+        body: Bytes,
+    ) -> Option<f64> {
+        if !self.failures().admit(Instant::now()) {
+            return None;
+        }
+        let tries = async {
+            let _permit = self.requests.acquire().await.ok()?;
+            let mut backoff = Backoff::new(Duration::from_millis(200), Duration::from_secs(1));
+            for _ in 0..TRIES {
+                if let Some(score) = ask(site, tenant, classifier, body.clone()).await {
+                    return Some(score);
+                }
+                backoff.pause().await;
+            }
+            None
+        };
+        let score = timeout(TIMEOUT, Box::pin(tries)).await.ok().flatten();
+        if self.failures().note(score.is_some(), Instant::now()) == FAILURES_MAX {
+            tracing::warn!(%tenant, "the classifier gives no scores, messages pass without it");
+        }
+        score
+    }
+
+    fn failures(&self) -> MutexGuard<'_, Failures> {
+        self.failures.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Failures {
+    /// Whether a request may go. After a pause one message probes the classifier.
+    fn admit(&mut self, now: Instant) -> bool {
+        if self.in_a_row < FAILURES_MAX {
+            return true;
+        }
+        let is_due = self.last.is_none_or(|last| now >= last + PAUSE);
+        if is_due {
+            self.last = Some(now);
+        }
+        is_due
+    }
+
+    /// Returns the failures in a row.
+    fn note(&mut self, has_score: bool, now: Instant) -> u32 {
+        self.in_a_row = if has_score { 0 } else { self.in_a_row.saturating_add(1) };
+        self.last = Some(now);
+        self.in_a_row
+    }
+}
+
+async fn ask(site: &Site, tenant: &TenantId, classifier: &Classifier, body: Bytes) -> Option<f64> {
+    let mut request = Request::post(&classifier.uri).header(CONTENT_TYPE, "application/json");
+    if let Some(authorization) = &classifier.authorization {
+        request = request.header(AUTHORIZATION, authorization);
+    }
+    let (zone, request) = (site.world.tenancy(tenant)?.zone, request.body(body).ok()?);
+    let response = site.egress.send(zone, Chosen::ByUser, request).await.ok()?;
+    let Score { score } = serde_json::from_slice(response.body()).ok()?;
+    response.status().is_success().then_some(score)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_dead_classifier_gets_one_probe_after_each_pause() {
+        let (mut failures, now) = (Failures::default(), Instant::now());
+        for _ in 0..FAILURES_MAX {
+            assert!(failures.admit(now));
+            failures.note(false, now);
+        }
+        let later = now + PAUSE;
+        assert_eq!([now, later, later].map(|at| failures.admit(at)), [false, true, false]);
+        failures.note(true, later);
+        assert!(failures.admit(later));
+    }
+}

@@ -1,0 +1,102 @@
+//! The calls that edges pass on. A user reaches only their own registrations.
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde_json::{Value, json};
+use service::{Call, Chosen, Handler, Reply};
+use tasks::clock::unix_ms;
+use wire::client::request::shortened;
+use wire::command::{Actor, Refusal};
+use wire::{DeviceId, ErrorCode};
+
+use crate::registration::{Address, Device, Devices, Registration};
+use crate::shared::Shared;
+
+pub(crate) struct Api(pub(crate) Arc<Shared>);
+
+#[async_trait]
+impl Handler for Api {
+    async fn call(&self, mut call: Call) -> Result<Reply, Refusal> {
+        let actor = call.actor()?;
+        let device = call.path(0).and_then(|id| DeviceId::new(id).map_err(bad_request));
+        match call.head.operation.as_str() {
+            "register" => self.register(&actor, device?, parse(call.json().await?)?).await,
+            "unregister" => self.unregister(&actor, &device?).await,
+            "devices" => self.devices(&actor).await,
+            "vapid" => {
+                let public_key = self.0.webpush(&actor.tenant).await?.public_key();
+                Ok(Reply::json(200, &json!({"public_key": public_key})))
+            }
+            _ => Err(call.unknown()),
+        }
+    }
+}
+
+impl Api {
+    async fn register(
+        &self,
+        actor: &Actor,
+        id: DeviceId,
+        registration: Registration,
+    ) -> Result<Reply, Refusal> {
+        let (Shared { site, rosters, .. }, Actor { tenant, user, .. }) = (&*self.0, actor);
+        registration.check().map_err(bad_request)?;
+        if let Address::WebPush { subscription } = &registration.address {
+            let url =
+                subscription.endpoint.parse().map_err(|_| bad_request("the endpoint is no URL"))?;
+            let zone = site.world.zone_of(tenant).ok_or_else(|| bad_request("no such tenant"))?;
+            site.egress.check(zone.id, Chosen::ByUser, &url).await?;
+        }
+        let table = site.user_table(tenant, user);
+        // The roster comes first, so a user with a device is always in it.
+        if table.get::<Devices>(Devices::KEY).await?.is_none() {
+            rosters.add(tenant, user).await?;
+        }
+        let region = site.world.region_name(site.node.region);
+        let device = Device { registration, registered_ms: unix_ms(), region };
+        let register = |devices: Option<Devices>| {
+            let mut devices = devices.unwrap_or_default();
+            devices.register(id.clone(), device.clone());
+            Ok(Some(devices))
+        };
+        table.update(Devices::KEY, register).await.map(|_| Reply::empty())
+    }
+
+    async fn unregister(&self, actor: &Actor, id: &DeviceId) -> Result<Reply, Refusal> {
+        let remove = |devices: Option<Devices>| {
+            let mut devices = devices.unwrap_or_default();
+            devices.0.remove(id);
+            Ok(devices.into_value())
+        };
+        let table = self.0.site.user_table(&actor.tenant, &actor.user);
+        table.update(Devices::KEY, remove).await.map(|_| Reply::empty())
+    }
+
+    /// For the edge's `GET /v1/devices`. It never shows an address.
+    async fn devices(&self, actor: &Actor) -> Result<Reply, Refusal> {
+        let table = self.0.site.user_table(&actor.tenant, &actor.user);
+        let devices: Devices = table.get(Devices::KEY).await?.unwrap_or_default();
+        let listed = devices.0.iter().map(|(id, device)| {
+            json!({
+                "device_id": id,
+                "last_seen_ms": device.registered_ms,
+                "region": device.region,
+                "push": device.registration.address.provider(),
+            })
+        });
+        Ok(Reply::json(200, &listed.collect::<Vec<_>>()))
+    }
+}
+
+fn parse(body: Value) -> Result<Registration, Refusal> {
+    // serde would take a number for the index of a variant.
+    if !body["provider"].is_string() {
+        return Err(bad_request("the provider is fcm, apns or webpush"));
+    }
+    serde_json::from_value(body).map_err(|error| bad_request(shortened(&error.to_string())))
+}
+
+fn bad_request(why: impl ToString) -> Refusal {
+    Refusal::new(ErrorCode::BadRequest, why.to_string())
+}

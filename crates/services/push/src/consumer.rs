@@ -1,0 +1,168 @@
+//! The consumer `push`. It puts frames into the schedule and asks nobody. A task beside it starts
+//! the rounds that are due.
+
+use std::sync::{Arc, Mutex};
+use std::time::Duration;
+
+use async_trait::async_trait;
+use conversation::log::LogFrame;
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use lru::LruCache;
+use service::{Consumer, ConsumerContext, ConsumerError, Done};
+use tasks::clock::unix_ms;
+use tokio::sync::watch;
+use tokio::time::Instant;
+use wire::change::{Change, Event};
+use wire::limits::CHANNEL_MEMBERS;
+use wire::{ConversationId, Slot};
+
+use crate::hold::{Hold, Holds};
+use crate::member_list::MemberList;
+use crate::round::RoundRunner;
+use crate::schedule::Schedule;
+use crate::shared::{Shared, lock};
+
+const TICK_MS: u64 = 500;
+const TICK: Duration = Duration::from_millis(TICK_MS);
+/// Older frames notify nobody: a new consumer starts at the beginning of the log.
+const AGE_MS_MAX: u64 = 60 * 60 * 1000;
+/// Conversations in the schedule. When full, the consumer waits and lags.
+const PENDING_MAX: usize = 65_536;
+const AUDIENCES_CACHED: usize = 4_096;
+/// In all cached member lists of a shard.
+const MEMBERS_CACHED: usize = 2 * CHANNEL_MEMBERS;
+
+pub(crate) struct Notifier {
+    state: Arc<State>,
+    holds: Holds,
+    /// The last slot in the schedule. The task ends when this is dropped.
+    slot: watch::Sender<Slot>,
+    is_started: bool,
+}
+
+struct State {
+    shared: Arc<Shared>,
+    schedule: Mutex<Schedule<Hold>>,
+    /// The grace counts from the sight of a frame. So after a takeover the receipts that follow in
+    /// the log still cancel, and no wall clock matters.
+    began: Instant,
+}
+
+impl Notifier {
+    pub(crate) fn new(shared: Arc<Shared>) -> Self {
+        let grace_ticks = u64::from(shared.config.grace_ms).div_ceil(TICK_MS);
+        let schedule = Mutex::new(Schedule::new(grace_ticks));
+        let state = Arc::new(State { shared, schedule, began: Instant::now() });
+        Self { state, holds: Holds::default(), slot: watch::Sender::default(), is_started: false }
+    }
+}
+
+#[async_trait]
+impl Consumer for Notifier {
+    fn name(&self) -> &'static str {
+        "push"
+    }
+
+    async fn frame(
+        &mut self,
+        frame: Arc<LogFrame>,
+        context: &ConsumerContext,
+    ) -> Result<Done, ConsumerError> {
+        let has_work = !frame.receipts.is_empty() || frame.changes.iter().any(|it| matters(it));
+        if !has_work || unix_ms().saturating_sub(frame.ts_ms) > AGE_MS_MAX {
+            return Ok(Done::Now);
+        }
+        let (state, tasks) = (&self.state, &self.state.shared.site.tasks);
+        if !std::mem::replace(&mut self.is_started, true) {
+            tasks.spawn_until_stop(
+                "push rounds",
+                state.clone().run(context.clone(), self.slot.subscribe()),
+            );
+        } else if self.slot.is_closed() && !tasks.is_stopping() {
+            return Err(ConsumerError::Failed("the task of the rounds has panicked".into()));
+        }
+        while lock(&state.schedule).len() >= PENDING_MAX {
+            tokio::time::sleep(TICK).await;
+        }
+        let tick = state.tick();
+        let (hold, done) = self.holds.take(tick, tasks);
+        let mut schedule = lock(&state.schedule);
+        let was_idle = schedule.len() == 0;
+        for change in frame.changes.iter().filter(|it| matters(it)) {
+            schedule.entry(change.conversation, tick, &hold).event(&change.event);
+        }
+        for receipt in &frame.receipts {
+            schedule.entry(receipt.conversation, tick, &hold).receipt(receipt);
+        }
+        // A busy task wakes by its timer, and not for each frame.
+        self.slot.send_if_modified(|slot| {
+            *slot = frame.slot;
+            was_idle
+        });
+        Ok(done)
+    }
+}
+
+fn matters(change: &Change) -> bool {
+    change.conversation.kind.is_chat()
+        && matches!(
+            change.event,
+            Event::Message(_) | Event::Revised(_) | Event::MembersChanged(_) | Event::MovedIn(_)
+        )
+}
+
+impl State {
+    fn tick(&self) -> u64 {
+        u64::try_from(self.began.elapsed().as_millis()).unwrap_or(u64::MAX) / TICK_MS
+    }
+
+    async fn run(self: Arc<Self>, context: ConsumerContext, mut last_slot: watch::Receiver<Slot>) {
+        let (shared, context) = (&self.shared, &context);
+        let mut lists = MemberLists { cached: LruCache::unbounded(), members: 0 };
+        let mut running = FuturesUnordered::new();
+        let mut ticks = tokio::time::interval_at(self.began, TICK);
+        ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
+        loop {
+            let is_busy = lock(&self.schedule).len() > 0;
+            tokio::select! {
+                changed = last_slot.changed() => if changed.is_err() { return },
+                Some((id, list)) = running.next() => {
+                    lists.put(id, list);
+                    lock(&self.schedule).finish(id);
+                }
+                _ = ticks.tick(), if is_busy => {
+                    let due = lock(&self.schedule).due(self.tick());
+                    let slot = *last_slot.borrow();
+                    for (id, round, hold) in due {
+                        let runner = RoundRunner { shared, context, id, slot, hold };
+                        let cached = lists.take(id);
+                        running.push(async move { (id, runner.run(&round, cached).await) });
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// The member lists between their rounds. When full, it drops the one that was used least recently.
+struct MemberLists {
+    cached: LruCache<ConversationId, MemberList>,
+    members: usize,
+}
+
+impl MemberLists {
+    fn take(&mut self, id: ConversationId) -> Option<MemberList> {
+        self.cached.pop(&id).inspect(|list| self.members -= list.len())
+    }
+
+    fn put(&mut self, id: ConversationId, list: Option<MemberList>) {
+        let Some(list) = list else { return };
+        self.members += list.len();
+        self.cached.put(id, list);
+        while (self.members > MEMBERS_CACHED || self.cached.len() > AUDIENCES_CACHED)
+            && let Some((_, oldest)) = self.cached.pop_lru()
+        {
+            self.members -= oldest.len();
+        }
+    }
+}

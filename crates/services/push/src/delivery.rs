@@ -1,0 +1,227 @@
+//! Decides and sends the pushes of one user. Each function returns only when its pushes are sent,
+//! dropped for a reason, or durable in the retry queue. After a crash it runs again.
+
+use futures_util::future::join_all;
+use tasks::clock::unix_ms;
+use wire::ConversationId;
+use wire::command::Refusal;
+
+use crate::notification::{Content, Kind, Notification};
+use crate::policy;
+use crate::provider::outcome::Failure;
+use crate::recipient::{Entries, Recipient};
+use crate::registration::{Address, Devices, Registration};
+use crate::retry_queue::{Push, RetryQueue};
+use crate::schedule::Candidate;
+use crate::shared::{abandon, retrying};
+use crate::user_state::UserState;
+
+/// Tells the user of one of these messages. The cheap checks come first.
+pub(crate) async fn notify(
+    to: Recipient,
+    conversation: ConversationId,
+    missed: Vec<Candidate>,
+) -> Result<(), Refusal> {
+    let mut entries = retrying(|| to.entries()).await?;
+    entries.devices.0.retain(|_, device| !device.registration.is_quiet(unix_ms()));
+    if entries.devices.0.is_empty() {
+        return suppressed("no_device");
+    }
+    let Some(wanted) = retrying(|| to.choose(conversation, &missed)).await? else {
+        return suppressed("unwanted");
+    };
+    let (place, budget) = ((conversation, wanted.seq), to.shared.config.budget);
+    let charge = |state: &mut UserState| state.charge(place, budget, unix_ms());
+    if charge(&mut entries.state).is_none() {
+        return suppressed("budget");
+    }
+    let Some(mut notification) = retrying(|| to.compose(&wanted)).await? else {
+        return suppressed("obsolete");
+    };
+    let Some(kind) = retrying(|| update_state(&to, charge)).await? else {
+        return suppressed("budget");
+    };
+    if kind == Kind::Summary {
+        notification = bare(kind, place, notification.badge);
+    }
+    send_to_all(&to, &entries, place, &notification).await
+}
+
+/// Takes back the notification of a conversation that the user has read.
+pub(crate) async fn clear(
+    to: Recipient,
+    conversation: ConversationId,
+    read_seq: u64,
+) -> Result<(), Refusal> {
+    let (mut entries, place) = (retrying(|| to.entries()).await?, (conversation, read_seq));
+    entries.devices.0.retain(|_, device| device.registration.address.takes_silent_pushes());
+    if entries.devices.0.is_empty() || !entries.state.awaits(place) {
+        return Ok(());
+    }
+    let (mut inbox, now_ms) = (retrying(|| to.inbox()).await?, unix_ms());
+    // The row of the receipt may not have reached the region of the user's stream.
+    for line in inbox.iter_mut().filter(|line| line.conversation == conversation) {
+        line.read_seq = line.read_seq.max(read_seq);
+    }
+    let unread_in =
+        inbox.iter().rfind(|it| policy::unread(it, now_ms) > 0).map(|it| it.conversation);
+    let read = |state: &mut UserState| state.read(place, unread_in);
+    if read(&mut entries.state) {
+        let notification = bare(Kind::Clear, place, policy::badge(&inbox, now_ms));
+        send_to_all(&to, &entries, place, &notification).await?;
+    }
+    // After the send, so that a crash repeats it.
+    retrying(|| update_state(&to, read)).await.map(drop)
+}
+
+/// Sends the pushes of the retry queue that are due by then.
+pub(crate) async fn retry(to: &Recipient, until_ms: u64) -> Result<(), Refusal> {
+    let Entries { devices, queue, .. } = retrying(|| to.entries()).await?;
+    let mut due = queue.map(|queue| queue.pushes).unwrap_or_default();
+    due.retain(|push| push.due_ms <= until_ms);
+    let failed = join_all(due.iter().map(|push| retry_one(to, &devices, push))).await;
+    update_queue(to, &due, &failed).await
+}
+
+async fn retry_one(to: &Recipient, devices: &Devices, push: &Push) -> Option<Push> {
+    let registration = &devices.0.get(&push.device)?.registration;
+    let is_allowed = match push.kind {
+        Kind::Message | Kind::Summary => !registration.is_quiet(unix_ms()),
+        Kind::Clear => registration.address.takes_silent_pushes(),
+    };
+    if !is_allowed {
+        return None;
+    }
+    match Box::pin(recompose(to, push)).await {
+        Ok(notification) => attempt(to, registration, push, &notification?).await,
+        Err(_) => push.retry(None, rand::random(), unix_ms()),
+    }
+}
+
+/// A receipt, a deletion, a mute or a block since the last attempt cancels the push.
+async fn recompose(to: &Recipient, push: &Push) -> Result<Option<Notification>, Refusal> {
+    let Push { kind, conversation, seq, .. } = *push;
+    if kind != Kind::Message {
+        let badge = policy::badge(&to.inbox().await?, unix_ms());
+        return Ok(
+            (kind == Kind::Clear || badge > 0).then(|| bare(kind, (conversation, seq), badge))
+        );
+    }
+    let (message, is_received) =
+        tokio::try_join!(to.message(conversation, seq), to.has_received(conversation, seq))?;
+    let Some(message) = message.filter(|_| !is_received) else { return Ok(None) };
+    let missed = [Candidate { seq, sender: message.sender, mentions: message.draft.mentions }];
+    let Some(wanted) = to.choose(conversation, &missed).await? else { return Ok(None) };
+    to.compose(&wanted).await
+}
+
+async fn send_to_all(
+    to: &Recipient,
+    entries: &Entries,
+    (conversation, seq): (ConversationId, u64),
+    notification: &Notification,
+) -> Result<(), Refusal> {
+    let (kind, decided_ms) = (notification.kind, unix_ms());
+    let mut sends = Vec::new();
+    for (id, device) in &entries.devices.0 {
+        let push = Push {
+            device: id.clone(),
+            kind,
+            conversation,
+            seq,
+            decided_ms,
+            failures: 0,
+            due_ms: 0,
+        };
+        sends.push(async move {
+            match entries.queue.as_ref().and_then(|queue| queue.delayed(&push)) {
+                Some(delayed) => Some(delayed),
+                None => attempt(to, &device.registration, &push, notification).await,
+            }
+        });
+    }
+    update_queue(to, &[], &join_all(sends).await).await
+}
+
+/// Sends once. Returns the next attempt, if one is needed.
+async fn attempt(
+    to: &Recipient,
+    registration: &Registration,
+    push: &Push,
+    notification: &Notification,
+) -> Option<Push> {
+    let (tenant, provider, began_ms) =
+        (&to.actor.tenant, registration.address.provider(), unix_ms());
+    let sent = Box::pin(to.shared.send(tenant, registration, notification)).await;
+    let outcome = sent.map_or_else(Failure::label, |()| "sent");
+    metrics::counter!("hearth_push_attempts_total", "provider" => provider, "outcome" => outcome)
+        .increment(1);
+    let retry_after = match sent.err()? {
+        Failure::Unavailable { retry_after } => retry_after,
+        Failure::Unauthorized => {
+            if push.failures == 0 {
+                tracing::warn!(%tenant, provider, "the provider refuses our credentials, retrying");
+            }
+            None
+        }
+        Failure::Gone { since_ms } => {
+            let remove = || remove_dead(to, &registration.address, since_ms.unwrap_or(began_ms));
+            retrying(remove).await.unwrap_or_else(|refusal| abandon(&refusal));
+            return None;
+        }
+        Failure::Rejected | Failure::Forbidden | Failure::Unconfigured => return None,
+    };
+    push.retry(retry_after, rand::random(), unix_ms())
+}
+
+async fn remove_dead(to: &Recipient, address: &Address, dead_ms: u64) -> Result<(), Refusal> {
+    let remove = |devices: Option<Devices>| {
+        let mut devices = devices.unwrap_or_default();
+        devices.remove_dead(address, dead_ms);
+        Ok(devices.into_value())
+    };
+    to.table.update(Devices::KEY, remove).await.map(drop)
+}
+
+async fn update_state<T: Default>(
+    to: &Recipient,
+    change: impl Fn(&mut UserState) -> T,
+) -> Result<T, Refusal> {
+    let mut result = T::default();
+    let update = |state: Option<UserState>| {
+        let mut state = state.unwrap_or_default();
+        result = change(&mut state);
+        Ok(Some(state))
+    };
+    to.table.update(UserState::KEY, update).await?;
+    Ok(result)
+}
+
+async fn update_queue(
+    to: &Recipient,
+    tried: &[Push],
+    next: &[Option<Push>],
+) -> Result<(), Refusal> {
+    let added = next.iter().flatten().count();
+    if tried.is_empty() && added == 0 {
+        return Ok(());
+    }
+    let update = |queue: Option<RetryQueue>| {
+        let mut queue = queue.unwrap_or_else(|| RetryQueue::new(to.actor.user.clone()));
+        queue.pushes.retain(|push| !tried.contains(push));
+        next.iter().flatten().for_each(|push| queue.add(push.clone()));
+        Ok((!queue.pushes.is_empty()).then_some(queue))
+    };
+    retrying(|| to.table.update(RetryQueue::KEY, update)).await?;
+    metrics::counter!("hearth_push_deferred_total").increment(added as u64);
+    Ok(())
+}
+
+fn bare(kind: Kind, (conversation, seq): (ConversationId, u64), badge: u32) -> Notification {
+    Notification::new(kind, conversation, seq, badge, Content::default())
+}
+
+fn suppressed(reason: &'static str) -> Result<(), Refusal> {
+    metrics::counter!("hearth_push_suppressed_total", "reason" => reason).increment(1);
+    Ok(())
+}

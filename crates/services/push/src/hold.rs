@@ -1,0 +1,109 @@
+//! Keeps a consumer's cursor before the frames whose work is not finished.
+//!
+//! The runner allows few open frames, and a grace spans thousands. So many frames share one hold,
+//! and only the first of them stays open. The cursor cannot pass that one, which covers the others.
+
+use std::collections::VecDeque;
+use std::sync::{Arc, OnceLock, Weak};
+
+use service::Done;
+use tasks::Tasks;
+use tokio::sync::oneshot;
+
+/// Far below the runner's window. When full, new frames share the newest hold: slow work delays
+/// the cursor, but never the next frames.
+const OPEN_MAX: usize = 64;
+
+/// The cursor waits until all clones are dropped.
+#[derive(Clone)]
+pub(crate) struct Hold(Arc<Link>);
+
+struct Link {
+    _released: oneshot::Sender<()>,
+    /// An open hold keeps the later ones open, so that the newest can always be shared.
+    next: OnceLock<Arc<Link>>,
+}
+
+impl PartialEq for Hold {
+    fn eq(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.0, &other.0)
+    }
+}
+
+/// The open holds of one consumer, oldest first.
+#[derive(Default)]
+pub(crate) struct Holds {
+    open: VecDeque<Weak<Link>>,
+    newest_tick: u64,
+}
+
+impl Holds {
+    /// A hold for the frame at hand, and the answer to the runner. Frames of one tick share a hold.
+    pub(crate) fn take(&mut self, tick: u64, tasks: &Tasks) -> (Hold, Done) {
+        while self.open.front().is_some_and(|link| link.strong_count() == 0) {
+            self.open.pop_front();
+        }
+        let (newest, is_full) =
+            (self.open.back().and_then(Weak::upgrade), self.open.len() >= OPEN_MAX);
+        if let Some(newest) = &newest
+            && (tick == self.newest_tick || is_full)
+        {
+            return (Hold(newest.clone()), Done::Now);
+        }
+        let (sender, released) = oneshot::channel();
+        let link = Arc::new(Link { _released: sender, next: OnceLock::new() });
+        if let Some(newest) = newest {
+            newest.next.get_or_init(|| link.clone());
+        }
+        self.open.push_back(Arc::downgrade(&link));
+        self.newest_tick = tick;
+        let tasks = tasks.clone();
+        let done = async move {
+            let _ = released.await;
+            // A stop drops unfinished work. The next owner must see those frames again.
+            if tasks.is_stopping() {
+                std::future::pending::<()>().await;
+            }
+            Ok(())
+        };
+        (Hold(link), Done::When(Box::pin(done)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures_util::FutureExt as _;
+
+    use super::*;
+
+    fn is_done(done: &mut Done) -> bool {
+        match done {
+            Done::Now => true,
+            Done::When(done) => done.now_or_never().is_some(),
+        }
+    }
+
+    #[test]
+    fn stuck_work_keeps_the_cursor_but_never_fills_the_window() {
+        let (mut holds, tasks) = (Holds::default(), Tasks::new("test"));
+        let (stuck, first) = holds.take(0, &tasks);
+        let mut open = vec![first];
+        open.extend((0..50_000).map(|frame| holds.take(frame / 50, &tasks).1));
+        open.retain_mut(|done| !is_done(done));
+        assert_eq!(open.len(), OPEN_MAX);
+
+        let (_late, _) = holds.take(2_000, &tasks);
+        drop(stuck);
+        open.retain_mut(|done| !is_done(done));
+        assert_eq!(open.len(), 1, "the shared hold still covers the late frame");
+    }
+
+    #[test]
+    fn work_that_a_stop_drops_is_not_done() {
+        let tasks = Tasks::new("test");
+        let (hold, mut done) = Holds::default().take(0, &tasks);
+        tasks.begin_stop();
+        drop(hold);
+        assert!(!is_done(&mut done));
+    }
+}

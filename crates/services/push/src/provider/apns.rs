@@ -1,0 +1,108 @@
+//! The Apple Push Notification service, with token authentication.
+
+use std::path::Path;
+use std::sync::{Mutex, PoisonError};
+
+use bytes::Bytes;
+use data_encoding::HEXLOWER;
+use http::{Request, Response};
+use ring::digest::{SHA256, digest};
+use serde_json::{Value, json};
+use service::Chosen;
+use tasks::clock::unix_time;
+use wire::person::PushPreview;
+
+use super::client::{Client, base_url};
+use super::jwt::Es256;
+use super::outcome::{Failure, Outcome, by_status};
+use crate::config::ApnsConfig;
+use crate::notification::{Kind, Notification, TTL_S};
+use crate::registration::Environment;
+
+/// Apple refuses a new token before 20 minutes, and an old one after 60.
+const TOKEN_USE_S: u64 = 40 * 60;
+
+pub(crate) struct Apns {
+    key: Es256,
+    key_id: String,
+    team_id: String,
+    url: Option<String>,
+    /// With the time of its signature.
+    authorization: Mutex<(u64, String)>,
+}
+
+impl Apns {
+    pub(crate) fn load(config: &ApnsConfig, dir: &Path) -> Result<Self, String> {
+        Ok(Self {
+            key: Es256::load(&dir.join(&config.key_file))?,
+            key_id: config.key_id.clone(),
+            team_id: config.team_id.clone(),
+            url: config.url.as_deref().map(base_url).transpose()?,
+            authorization: Mutex::default(),
+        })
+    }
+
+    pub(crate) async fn send(
+        &self,
+        client: Client<'_>,
+        (token, topic, environment): (&str, &str, Environment),
+        notification: &Notification,
+    ) -> Outcome {
+        let url = self.url.as_deref().unwrap_or(match environment {
+            Environment::Production => "https://api.push.apple.com",
+            Environment::Sandbox => "https://api.sandbox.push.apple.com",
+        });
+        let Notification { kind, tag, badge, .. } = notification;
+        let mut payload = json!(notification.limited_to(PushPreview::None));
+        let (push_type, priority, aps) = match kind {
+            Kind::Message | Kind::Summary => {
+                let aps = json!({
+                    "alert": notification.alert(),
+                    "badge": badge,
+                    "sound": "default",
+                    "thread-id": tag,
+                    "mutable-content": 1,
+                });
+                ("alert", "10", aps)
+            }
+            // A background push may have nothing else in `aps`. The app sets the badge.
+            Kind::Clear => ("background", "5", json!({"content-available": 1})),
+        };
+        payload["aps"] = aps;
+        let now_s = unix_time().as_secs();
+        let head = Request::post(format!("{url}/3/device/{token}"))
+            .header("authorization", self.authorization(now_s))
+            .header("apns-id", id(token, notification))
+            .header("apns-topic", topic)
+            .header("apns-push-type", push_type)
+            .header("apns-priority", priority)
+            .header("apns-collapse-id", tag)
+            .header("apns-expiration", now_s + TTL_S);
+        outcome(&client.send(Chosen::ByOperator, head, payload.to_string()).await?)
+    }
+
+    fn authorization(&self, now_s: u64) -> String {
+        let mut cached = self.authorization.lock().unwrap_or_else(PoisonError::into_inner);
+        if now_s.abs_diff(cached.0) >= TOKEN_USE_S {
+            let claims = json!({"iss": self.team_id, "iat": now_s});
+            *cached = (now_s, format!("bearer {}", self.key.sign(Some(&self.key_id), &claims)));
+        }
+        cached.1.clone()
+    }
+}
+
+/// A UUID that all attempts of one push share.
+fn id(token: &str, Notification { kind, tag, seq, .. }: &Notification) -> String {
+    let name = json!([token, kind, tag, seq]).to_string();
+    let hex = HEXLOWER.encode(digest(&SHA256, name.as_bytes()).as_ref());
+    [&hex[..8], &hex[8..12], &hex[12..16], &hex[16..20], &hex[20..32]].join("-")
+}
+
+/// `BadDeviceToken` removes nothing: it is also the answer of the wrong environment.
+fn outcome(response: &Response<Bytes>) -> Outcome {
+    if response.status() != 410 {
+        return by_status(response);
+    }
+    let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+    Err(Failure::Gone { since_ms: body["timestamp"].as_u64() })
+}

@@ -1,0 +1,177 @@
+//! Firebase Cloud Messaging, HTTP v1, with the OAuth token of a service account (RFC 7523).
+
+use std::path::Path;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use serde::Deserialize;
+use serde_json::{Value, json};
+use service::Chosen;
+use tasks::clock::unix_time;
+use tokio::sync::Mutex;
+use tokio::time::Instant;
+use wire::person::PushPreview;
+
+use super::client::{Client, base_url};
+use super::jwt::Rs256;
+use super::outcome::{Failure, Outcome, by_status};
+use crate::config::FcmConfig;
+use crate::notification::{Kind, Notification, TTL_S};
+
+const SCOPE: &str = "https://www.googleapis.com/auth/firebase.messaging";
+const GRANT_TYPE: &str = "urn%3Aietf%3Aparams%3Aoauth%3Agrant-type%3Ajwt-bearer";
+const TOKEN_LIFE_S: u64 = 60 * 60;
+const RENEW_BEFORE_S: u64 = 5 * 60;
+/// After a failure to get a token, pushes fail so long without a request.
+const FAILURE_PAUSE: Duration = Duration::from_secs(5);
+
+pub(crate) struct Fcm {
+    account: Account,
+    key: Rs256,
+    send_url: String,
+    /// The last answer of the token endpoint, and until when it counts.
+    access: Mutex<Option<(Instant, Result<String, Failure>)>>,
+}
+
+#[derive(Deserialize)]
+struct Account {
+    project_id: String,
+    client_email: String,
+    private_key: String,
+    private_key_id: Option<String>,
+    token_uri: String,
+}
+
+#[derive(Deserialize)]
+struct Grant {
+    access_token: String,
+    expires_in: u64,
+}
+
+impl Fcm {
+    pub(crate) fn load(config: &FcmConfig, dir: &Path) -> Result<Self, String> {
+        let file = dir.join(&config.service_account_file);
+        let text = std::fs::read(&file).map_err(|error| format!("{}: {error}", file.display()))?;
+        let mistake = || format!("{} is no key of a service account", file.display());
+        let account: Account = serde_json::from_slice(&text).map_err(|_| mistake())?;
+        let key = Rs256::from_pem(&account.private_key).ok_or_else(mistake)?;
+        let url = base_url(config.url.as_deref().unwrap_or("https://fcm.googleapis.com"))?;
+        let send_url = format!("{url}/v1/projects/{}/messages:send", account.project_id);
+        Ok(Self { account, key, send_url, access: Mutex::default() })
+    }
+
+    pub(crate) async fn send(
+        &self,
+        client: Client<'_>,
+        token: &str,
+        notification: &Notification,
+    ) -> Outcome {
+        let access = self.access_token(client).await?;
+        let head = Request::post(&self.send_url)
+            .header("authorization", format!("Bearer {access}"))
+            .header("content-type", "application/json");
+        let body = json!({"message": message(token, notification)}).to_string();
+        let response = client.send(Chosen::ByOperator, head, body).await?;
+        if response.status() == 401 {
+            self.access.lock().await.take_if(|(_, cached)| cached.as_ref() == Ok(&access));
+        }
+        outcome(&response)
+    }
+
+    async fn access_token(&self, client: Client<'_>) -> Result<String, Failure> {
+        let mut cached = self.access.lock().await;
+        if let Some((_, access)) = cached.as_ref().filter(|(until, _)| Instant::now() < *until) {
+            return access.clone();
+        }
+        let (lasts, access) = match self.grant(client).await {
+            Ok(Grant { access_token, expires_in }) => {
+                let lasts_s = expires_in.min(TOKEN_LIFE_S).saturating_sub(RENEW_BEFORE_S);
+                (Duration::from_secs(lasts_s), Ok(access_token))
+            }
+            // The rule of one zone must not fail the pushes of another.
+            Err(Failure::Forbidden) => return Err(Failure::Forbidden),
+            // OAuth answers a bad key with 400.
+            Err(Failure::Rejected) => (FAILURE_PAUSE, Err(Failure::Unauthorized)),
+            Err(failure) => (FAILURE_PAUSE, Err(failure)),
+        };
+        *cached = Some((Instant::now() + lasts, access.clone()));
+        access
+    }
+
+    async fn grant(&self, client: Client<'_>) -> Result<Grant, Failure> {
+        let Account { client_email, private_key_id, token_uri, .. } = &self.account;
+        let now_s = unix_time().as_secs();
+        let claims = json!({
+            "iss": client_email,
+            "scope": SCOPE,
+            "aud": token_uri,
+            "iat": now_s,
+            "exp": now_s + TOKEN_LIFE_S,
+        });
+        let assertion = self.key.sign(private_key_id.as_deref(), &claims);
+        let head =
+            Request::post(token_uri).header("content-type", "application/x-www-form-urlencoded");
+        let body = format!("grant_type={GRANT_TYPE}&assertion={assertion}");
+        let response = client.send(Chosen::ByOperator, head, body).await?;
+        by_status(&response)?;
+        serde_json::from_slice(response.body()).map_err(|_| Failure::Unauthorized)
+    }
+}
+
+fn message(token: &str, notification: &Notification) -> Value {
+    let mut data = json!(notification.limited_to(PushPreview::None));
+    // FCM takes only strings there.
+    for value in data.as_object_mut().into_iter().flat_map(|fields| fields.values_mut()) {
+        if value.is_number() {
+            *value = value.to_string().into();
+        }
+    }
+    let ttl = format!("{TTL_S}s");
+    match notification.kind {
+        Kind::Message | Kind::Summary => json!({
+            "token": token,
+            "data": data,
+            "notification": notification.alert(),
+            "android": {
+                // A device has only four collapse keys. The tag keeps conversations apart.
+                "collapse_key": "hearth",
+                "priority": "high",
+                "ttl": ttl,
+                "notification": {"tag": notification.tag, "notification_count": notification.badge},
+            },
+        }),
+        Kind::Clear => {
+            json!({"token": token, "data": data, "android": {"priority": "normal", "ttl": ttl}})
+        }
+    }
+}
+
+/// The status alone removes nothing: a wrong project or permission gives 404 and 403 too.
+fn outcome(response: &Response<Bytes>) -> Outcome {
+    by_status(response).map_err(|failure| {
+        let body: Value = serde_json::from_slice(response.body()).unwrap_or_default();
+        let mut details = body["error"]["details"].as_array().into_iter().flatten();
+        let is_gone = |it: &Value| {
+            matches!(it["errorCode"].as_str(), Some("UNREGISTERED" | "SENDER_ID_MISMATCH"))
+        };
+        if details.any(is_gone) { Failure::Gone { since_ms: None } } else { failure }
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_error_code_about_the_token_removes_it() {
+        let failure = |status: u16, code: &str| {
+            let body = json!({"error": {"details": [{"errorCode": code}]}}).to_string();
+            outcome(&Response::builder().status(status).body(body.into()).unwrap()).unwrap_err()
+        };
+        assert_eq!(failure(404, "UNREGISTERED"), Failure::Gone { since_ms: None });
+        assert_eq!(failure(403, "SENDER_ID_MISMATCH"), Failure::Gone { since_ms: None });
+        assert_eq!(failure(404, ""), Failure::Rejected);
+        assert_eq!(failure(403, ""), Failure::Unauthorized);
+    }
+}

@@ -1,0 +1,177 @@
+//! Reads what a push to one user needs. Every query runs as that user, so a push never shows more
+//! than they may read.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use serde::de::DeserializeOwned;
+use serde_json::Value;
+use service::Table;
+use tasks::clock::unix_ms;
+use wire::command::{Actor, Answer, InboxLine, PersonView, Query, Refusal};
+use wire::limits::INBOX_PAGE_MAX;
+use wire::message::Message;
+use wire::person::{ConversationSettings, PushPreview};
+use wire::{ConversationId, ErrorCode, UserId};
+
+use crate::notification::{Content, Kind, Notification};
+use crate::policy;
+use crate::registration::Devices;
+use crate::retry_queue::RetryQueue;
+use crate::schedule::Candidate;
+use crate::shared::{Shared, unavailable, unreadable};
+use crate::user_state::UserState;
+
+pub(crate) struct Recipient {
+    pub(crate) shared: Arc<Shared>,
+    pub(crate) actor: Actor,
+    pub(crate) table: Table,
+}
+
+/// The entries of push in a user's table.
+pub(crate) struct Entries {
+    pub(crate) devices: Devices,
+    pub(crate) state: UserState,
+    pub(crate) queue: Option<RetryQueue>,
+}
+
+/// A message that the user wants to be told of.
+pub(crate) struct Wanted {
+    conversation: ConversationId,
+    pub(crate) seq: u64,
+    preview: PushPreview,
+}
+
+impl Recipient {
+    pub(crate) fn new(shared: Arc<Shared>, actor: Actor) -> Self {
+        Self { table: shared.site.user_table(&actor.tenant, &actor.user), shared, actor }
+    }
+
+    pub(crate) async fn entries(&self) -> Result<Entries, Refusal> {
+        metrics::counter!("hearth_push_lookups_total").increment(1);
+        let mut all: HashMap<String, Value> = self.table.list("push/").await?.into_iter().collect();
+        Ok(Entries {
+            devices: decode(all.remove(Devices::KEY))?.unwrap_or_default(),
+            state: decode(all.remove(UserState::KEY))?.unwrap_or_default(),
+            queue: decode(all.remove(RetryQueue::KEY))?,
+        })
+    }
+
+    /// Applies a suspension, mutes and blocks. The stream's owner answers from memory.
+    pub(crate) async fn choose(
+        &self,
+        conversation: ConversationId,
+        missed: &[Candidate],
+    ) -> Result<Option<Wanted>, Refusal> {
+        let user = &self.actor.user;
+        if self.shared.is_suspended(&self.actor.tenant, user).await? {
+            return Ok(None);
+        }
+        let (person, settings) = tokio::try_join!(self.person(user), self.settings(conversation))?;
+        let private = person.private.ok_or_else(unreadable)?;
+        let chosen = policy::choose(missed, user, settings, &private.blocked, unix_ms());
+        Ok(chosen.map(|it| Wanted {
+            conversation,
+            seq: it.seq,
+            preview: private.settings.push_preview,
+        }))
+    }
+
+    /// None when the message is read or deleted by now, or the user has left.
+    pub(crate) async fn compose(&self, wanted: &Wanted) -> Result<Option<Notification>, Refusal> {
+        let Wanted { conversation, seq, preview } = *wanted;
+        let (message, inbox) = tokio::try_join!(self.message(conversation, seq), self.inbox())?;
+        // The inbox of a new member may still lack the line.
+        let line = inbox.iter().find(|line| line.conversation == conversation);
+        let Some(message) = message.filter(|_| line.is_none_or(|line| line.read_seq < seq)) else {
+            return Ok(None);
+        };
+        let sender = self.name_of(&message.sender).await?;
+        let content =
+            Content::new(line.and_then(|it| it.name.as_deref()), &sender, &message.draft.body);
+        // A badge of 0 would wipe the notification on iOS.
+        let badge = policy::badge(&inbox, unix_ms()).max(1);
+        Ok(Some(
+            Notification::new(Kind::Message, conversation, seq, badge, content).limited_to(preview),
+        ))
+    }
+
+    /// The conversations that were active last. Only these count for the badge.
+    pub(crate) async fn inbox(&self) -> Result<Vec<InboxLine>, Refusal> {
+        let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX };
+        let answer = self.ask_stream(&self.actor.user, query).await?;
+        if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(unreadable()) }
+    }
+
+    pub(crate) async fn message(
+        &self,
+        conversation: ConversationId,
+        seq: u64,
+    ) -> Result<Option<Message>, Refusal> {
+        let query = Query::History { before: None, after: Some(seq - 1), limit: 1, notes: false };
+        let answer =
+            match self.shared.site.query(conversation, Some(self.actor.clone()), query).await {
+                Err(refusal)
+                    if matches!(refusal.code, ErrorCode::NotAMember | ErrorCode::NotFound) =>
+                {
+                    return Ok(None);
+                }
+                answer => answer?,
+            };
+        let Answer::History { messages, .. } = answer else { return Err(unreadable()) };
+        Ok(messages
+            .first()
+            .and_then(|it| it.event.message())
+            .filter(|it| !it.is_deleted())
+            .cloned())
+    }
+
+    pub(crate) async fn has_received(
+        &self,
+        conversation: ConversationId,
+        seq: u64,
+    ) -> Result<bool, Refusal> {
+        let receipts =
+            self.shared.site.store.delivered(conversation, Some(self.actor.user.clone()));
+        Ok(receipts.await.map_err(unavailable)?.iter().any(|receipt| receipt.seq >= seq))
+    }
+
+    async fn settings(
+        &self,
+        conversation: ConversationId,
+    ) -> Result<ConversationSettings, Refusal> {
+        // No query asks for one line. This one skips those before it.
+        let before = u128::from_be_bytes(conversation.unique).checked_sub(1);
+        let after = before.map(|it| ConversationId { unique: it.to_be_bytes(), ..conversation });
+        let answer = self.ask_stream(&self.actor.user, Query::Inbox { after, limit: 0 }).await?;
+        let Answer::Inbox { lines, .. } = answer else { return Err(unreadable()) };
+        let line = lines.iter().find(|line| line.conversation == conversation);
+        Ok(line.map(|line| line.settings).unwrap_or_default())
+    }
+
+    async fn name_of(&self, user: &UserId) -> Result<String, Refusal> {
+        let load = async {
+            // The loss of the sender's home must not delay the push for long.
+            let name =
+                self.person(user).await.map(|it| it.profile.display_name).unwrap_or_default();
+            Ok(if name.is_empty() { user.to_string() } else { name.to_string() })
+        };
+        self.shared.names.get((self.actor.tenant.clone(), user.clone()), Box::pin(load)).await
+    }
+
+    async fn person(&self, user: &UserId) -> Result<Box<PersonView>, Refusal> {
+        let answer = self.ask_stream(user, Query::Person { user: user.clone() }).await?;
+        if let Answer::Person(person) = answer { Ok(person) } else { Err(unreadable()) }
+    }
+
+    async fn ask_stream(&self, of: &UserId, query: Query) -> Result<Answer, Refusal> {
+        let site = &self.shared.site;
+        let stream = site.world.user_stream_id(&self.actor.tenant, of);
+        let stream = stream.ok_or_else(|| Refusal::new(ErrorCode::NotFound, "no such tenant"))?;
+        site.query(stream, Some(self.actor.clone()), query).await
+    }
+}
+
+fn decode<T: DeserializeOwned>(value: Option<Value>) -> Result<Option<T>, Refusal> {
+    value.map(serde_json::from_value).transpose().map_err(|_| unreadable())
+}

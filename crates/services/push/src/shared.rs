@@ -1,0 +1,219 @@
+//! What all shards and calls of a node share: credentials, caches, and each tenant's bounds.
+
+use std::collections::{HashMap, HashSet};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use service::suspensions::Suspensions;
+use service::{Cache, Site};
+use store::StoreError;
+use tasks::clock::unix_ms;
+use tasks::{Backoff, retry};
+use tokio::sync::Semaphore;
+use wire::command::Refusal;
+use wire::person::PushPreview;
+use wire::{ErrorCode, TenantId, UserId, ZoneId};
+
+use crate::config::{ApnsConfig, Config, FcmConfig};
+use crate::notification::Notification;
+use crate::policy::{default_preview, stricter};
+use crate::provider::apns::Apns;
+use crate::provider::client::Client;
+use crate::provider::fcm::Fcm;
+use crate::provider::outcome::{Failure, Outcome};
+use crate::provider::webpush::WebPush;
+use crate::registration::{Address, Registration};
+use crate::roster::Rosters;
+
+/// Users of one tenant that a node notifies at once. When full, that tenant's rounds wait.
+const USERS_AT_ONCE: usize = 1_024;
+/// The same for retries, so that dead endpoints take no room from new pushes.
+const RETRIES_AT_ONCE: usize = 256;
+/// Longer than the failover of a region.
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(10 * 60);
+const CACHED_MAX: usize = 16_384;
+
+pub(crate) struct Shared {
+    pub(crate) site: Site,
+    pub(crate) config: Config,
+    pub(crate) rosters: Rosters,
+    /// Display names of senders.
+    pub(crate) names: Cache<(TenantId, UserId), String>,
+    suspended: Cache<TenantId, Arc<HashSet<UserId>>>,
+    warm_hosts: Cache<String, ()>,
+    apps: Apps,
+    tenant_apps: HashMap<TenantId, Apps>,
+    configured_vapid: Option<Arc<WebPush>>,
+    generated_vapid: Cache<TenantId, Arc<WebPush>>,
+    permits: Mutex<HashMap<TenantId, Permits>>,
+}
+
+#[derive(Clone)]
+pub(crate) struct Permits {
+    pub(crate) users: Arc<Semaphore>,
+    pub(crate) retries: Arc<Semaphore>,
+}
+
+struct Apps {
+    fcm: Option<Fcm>,
+    apns: Option<Apns>,
+}
+
+impl Apps {
+    fn load(
+        fcm: Option<&FcmConfig>,
+        apns: Option<&ApnsConfig>,
+        dir: &Path,
+    ) -> Result<Self, String> {
+        Ok(Self {
+            fcm: fcm.map(|config| Fcm::load(config, dir)).transpose()?,
+            apns: apns.map(|config| Apns::load(config, dir)).transpose()?,
+        })
+    }
+}
+
+impl Shared {
+    pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
+        if let Some(name) = config.zones.keys().find(|it| site.world.zone_by_name(it).is_none()) {
+            return Err(format!("the world has no zone \"{name}\""));
+        }
+        if let Some(name) = config.tenants.keys().find(|it| site.world.tenancy(it).is_none()) {
+            return Err(format!("the world has no tenant \"{name}\""));
+        }
+        let (dir, subject) = (&site.config_dir, &config.webpush.subject);
+        if subject
+            .as_ref()
+            .is_some_and(|it| !it.starts_with("mailto:") && !it.starts_with("https:"))
+        {
+            return Err("the subject of Web Push must begin with mailto: or https:".into());
+        }
+        let mut tenant_apps = HashMap::new();
+        for (tenant, own) in &config.tenants {
+            tenant_apps
+                .insert(tenant.clone(), Apps::load(own.fcm.as_ref(), own.apns.as_ref(), dir)?);
+        }
+        let vapid = config
+            .webpush
+            .key_file
+            .as_ref()
+            .map(|file| WebPush::load(&dir.join(file), subject.clone()));
+        Ok(Self {
+            rosters: Rosters::new(site.clone()),
+            names: Cache::new(CACHED_MAX, Duration::from_secs(60)),
+            apps: Apps::load(config.fcm.as_ref(), config.apns.as_ref(), dir)?,
+            tenant_apps,
+            suspended: Cache::new(CACHED_MAX, Duration::from_secs(3)),
+            warm_hosts: Cache::new(CACHED_MAX, Duration::from_secs(60)),
+            configured_vapid: vapid.transpose()?.map(Arc::new),
+            generated_vapid: Cache::new(CACHED_MAX, Duration::from_secs(6 * 60 * 60)),
+            permits: Mutex::default(),
+            site,
+            config,
+        })
+    }
+
+    pub(crate) async fn is_suspended(
+        &self,
+        tenant: &TenantId,
+        user: &UserId,
+    ) -> Result<bool, Refusal> {
+        let load = async {
+            // As at an edge, an unreachable list suspends nobody.
+            let list =
+                Suspensions::of(&self.site, tenant).list(unix_ms()).await.unwrap_or_default();
+            Ok(Arc::new(list.into_iter().map(|it| it.user_id).collect()))
+        };
+        Ok(self.suspended.get(tenant.clone(), Box::pin(load)).await?.contains(user))
+    }
+
+    pub(crate) fn permits(&self, tenant: &TenantId) -> Permits {
+        let new = || Permits {
+            users: Arc::new(Semaphore::new(USERS_AT_ONCE)),
+            retries: Arc::new(Semaphore::new(RETRIES_AT_ONCE)),
+        };
+        lock(&self.permits).entry(tenant.clone()).or_insert_with(new).clone()
+    }
+
+    /// The first node that needs a tenant's VAPID key generates it.
+    pub(crate) async fn webpush(&self, tenant: &TenantId) -> Result<Arc<WebPush>, Refusal> {
+        if let Some(configured) = &self.configured_vapid {
+            return Ok(configured.clone());
+        }
+        let load = async {
+            let keep = |old: Option<String>| Ok(Some(old.unwrap_or_else(WebPush::generate_key)));
+            let key = self.site.table(tenant, "push/keys").update("vapid", keep).await?;
+            let subject = self.config.webpush.subject.clone();
+            key.and_then(|key| WebPush::from_stored(&key, subject))
+                .map(Arc::new)
+                .ok_or_else(unreadable)
+        };
+        self.generated_vapid.get(tenant.clone(), Box::pin(load)).await
+    }
+
+    /// Every push leaves here, cut down to what zone, tenant and device allow.
+    pub(crate) async fn send(
+        &self,
+        tenant: &TenantId,
+        to: &Registration,
+        notification: &Notification,
+    ) -> Outcome {
+        let (zone, preview) = self.preview(tenant).ok_or(Failure::Forbidden)?;
+        let notification = &notification.limited_to(stricter(preview, to.preview));
+        let client = Client { egress: &self.site.egress, zone, warm: &self.warm_hosts };
+        let own = self.tenant_apps.get(tenant).unwrap_or(&self.apps);
+        match &to.address {
+            Address::Fcm { token } => {
+                let fcm = own.fcm.as_ref().or(self.apps.fcm.as_ref());
+                fcm.ok_or(Failure::Unconfigured)?.send(client, token, notification).await
+            }
+            Address::Apns { token, topic, environment } => {
+                let apns = own.apns.as_ref().or(self.apps.apns.as_ref());
+                apns.ok_or(Failure::Unconfigured)?
+                    .send(client, (token, topic, *environment), notification)
+                    .await
+            }
+            Address::WebPush { subscription } => {
+                let webpush = self.webpush(tenant).await;
+                let webpush = webpush.map_err(|_| Failure::Unavailable { retry_after: None })?;
+                webpush.send(client, subscription, notification).await
+            }
+        }
+    }
+
+    fn preview(&self, tenant: &TenantId) -> Option<(ZoneId, PushPreview)> {
+        let (world, config) = (&self.site.world, &self.config);
+        let zone = world.zone_of(tenant)?;
+        let of_zone = config.zones.get(&zone.name).copied().unwrap_or(default_preview(world, zone));
+        let of_tenant = config.tenants.get(tenant).map_or(PushPreview::Full, |own| own.preview);
+        Some((zone.id, stricter(of_zone, of_tenant)))
+    }
+}
+
+/// Repeats a lookup or a write while its home does not answer.
+pub(crate) async fn retrying<T, F>(mut attempt: impl FnMut() -> F) -> Result<T, Refusal>
+where
+    F: Future<Output = Result<T, Refusal>>,
+{
+    let backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(10));
+    let is_transient = |refusal: &Refusal| refusal.code.is_retryable();
+    retry::within(LOOKUP_TIMEOUT, backoff, is_transient, || Box::pin(attempt())).await
+}
+
+/// Reports work that is given up.
+pub(crate) fn abandon(refusal: &Refusal) {
+    metrics::counter!("hearth_push_abandoned_total").increment(1);
+    tracing::warn!(%refusal, "a lookup or write failed for good, dropping its pushes");
+}
+
+pub(crate) fn unreadable() -> Refusal {
+    Refusal::new(ErrorCode::Internal, "an answer cannot be read")
+}
+
+pub(crate) fn unavailable(error: StoreError) -> Refusal {
+    Refusal::new(ErrorCode::HomeUnavailable, error.to_string())
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

@@ -1,0 +1,148 @@
+//! The routes of search: a query, the state of the index, and the order to rebuild it.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use serde::Deserialize;
+use serde_json::json;
+use service::{Call, Handler, Reply, Site};
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::{ErrorCode, UserId, ZoneId};
+
+use crate::config::Config;
+use crate::document::tag;
+use crate::engine::{NUMBER_MAX, Order, Rank, Readable, Request};
+use crate::feed::REBUILD_TABLE;
+use crate::index::not_now;
+use crate::page::Page;
+use crate::query::Query;
+use crate::rights::Rights;
+use crate::words::Language;
+use crate::zone::Zone;
+
+const LIMIT_DEFAULT: usize = 20;
+const LIMIT_MAX: usize = 100;
+/// Between two orders of one tenant. A rebuild reads the logs of the whole zone.
+const REBUILD_INTERVAL_MS: u64 = 3_600_000;
+
+pub(crate) struct Api {
+    site: Site,
+    config: Arc<Config>,
+    zones: HashMap<ZoneId, Arc<Zone>>,
+}
+
+#[async_trait]
+impl Handler for Api {
+    async fn call(&self, call: Call) -> Result<Reply, Refusal> {
+        let tenancy = self.site.world.tenancy(&call.head.tenant);
+        let zone = tenancy.and_then(|it| self.zones.get(&it.zone)).ok_or_else(not_now)?;
+        match call.operation() {
+            "search" => self.search(zone, call).await,
+            "status" => self.status(zone, call).await,
+            "rebuild" => self.rebuild(call).await,
+            _ => Err(call.unknown()),
+        }
+    }
+}
+
+impl Api {
+    pub(crate) fn new(site: Site, config: Arc<Config>, zones: HashMap<ZoneId, Arc<Zone>>) -> Self {
+        Self { site, config, zones }
+    }
+
+    async fn search(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {
+        let (actor, parameters) = (call.actor()?, call.parameters::<Parameters>()?);
+        let mut request = parameters.request(self.config.language_of(&actor.tenant))?;
+        let only = parameters.conversation_id.map(|id| self.site.conversation(&actor.tenant, &id));
+        let only = only.transpose()?;
+        let index = zone.index().await?;
+        let (rights, is_current) = tokio::join!(Rights::of(&self.site, &actor), index.refresh());
+        let rights = rights?;
+        request.blocked = rights.blocked;
+        for Readable { conversation, from_seq } in rights.conversations {
+            if only.is_none_or(|only| only == conversation) {
+                let from_seq = if self.config.before_joining { 1 } else { from_seq };
+                request.scope.insert(tag(conversation), Readable { conversation, from_seq });
+            }
+        }
+        let mut page = Page::find(&self.site, &actor, &index, request).await?;
+        page.complete &= is_current && rights.are_current;
+        let outcome = if page.complete { "complete" } else { "partial" };
+        metrics::counter!("hearth_search_queries_total", "outcome" => outcome).increment(1);
+        Ok(Reply::json(200, &page))
+    }
+
+    async fn status(&self, zone: &Zone, call: Call) -> Result<Reply, Refusal> {
+        call.require(&["tenant_admin"])?;
+        let index = zone.index().await?;
+        let current = index.refresh().await;
+        let status = json!({
+            "engine": zone.engine.name(),
+            "region": self.site.world.region_name(self.site.node.region),
+            "generation": index.generation,
+            "current": current,
+            "rebuilding": index.progress.borrow().successor.is_some(),
+        });
+        Ok(Reply::json(200, &status))
+    }
+
+    async fn rebuild(&self, call: Call) -> Result<Reply, Refusal> {
+        call.require(&["tenant_admin"])?;
+        let (table, now_ms) = (self.site.table(&call.head.tenant, REBUILD_TABLE), unix_ms());
+        let order = |last_ms: Option<u64>| {
+            // The same time: this very write, whose answer was lost.
+            let earlier_ms = last_ms.filter(|last_ms| *last_ms != now_ms);
+            let retry_after_ms =
+                earlier_ms.and_then(|ms| (ms + REBUILD_INTERVAL_MS).checked_sub(now_ms));
+            if retry_after_ms.is_none() {
+                return Ok(Some(now_ms));
+            }
+            let refusal = Refusal::new(ErrorCode::RateLimited, "at most one rebuild an hour");
+            Err(Refusal { retry_after_ms, ..refusal })
+        };
+        table.update("ordered_ms", order).await?;
+        Ok(Reply::json(202, &json!({"ordered_ms": now_ms})))
+    }
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Parameters {
+    q: String,
+    conversation_id: Option<String>,
+    sender: Option<UserId>,
+    before_ms: Option<u64>,
+    after_ms: Option<u64>,
+    limit: Option<usize>,
+    cursor: Option<String>,
+    #[serde(default)]
+    order: Order,
+}
+
+impl Parameters {
+    /// With an empty scope.
+    fn request(&self, language: Language) -> Result<Request, Refusal> {
+        let bad = |why: &str| Refusal::new(ErrorCode::BadRequest, why);
+        if self.limit == Some(0) {
+            return Err(bad("limit is at least 1"));
+        }
+        let after = self.cursor.as_ref().map(|cursor| {
+            Rank::from_cursor(cursor, self.order)
+                .ok_or_else(|| bad("cursor is not the `next` of a search in this order"))
+        });
+        let from_ms = self.after_ms.map_or(0, |ms| ms.saturating_add(1));
+        let to_ms = self.before_ms.map_or(NUMBER_MAX, |ms| ms.saturating_sub(1));
+        Ok(Request {
+            query: Query::parse(&self.q, language)?,
+            scope: HashMap::new(),
+            sender: self.sender.clone(),
+            blocked: Vec::new(),
+            sent_ms: from_ms.min(NUMBER_MAX)..=to_ms.min(NUMBER_MAX),
+            order: self.order,
+            after: after.transpose()?,
+            limit: self.limit.unwrap_or(LIMIT_DEFAULT).min(LIMIT_MAX),
+        })
+    }
+}

@@ -1,0 +1,254 @@
+//! Gathers the feed's documents and commits them with their cursors.
+//!
+//! A commit costs many fsyncs. So it is rare unless a query waits for it, and an idle index makes none.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::{BoxFuture, OptionFuture, join_all};
+use store::Mark;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep_until};
+use wire::{ShardId, Slot};
+
+use crate::checkpoint::Checkpoint;
+use crate::document::Document;
+use crate::engine::{Engine, EngineError, Opened, Purge, Writer, unavailable};
+use crate::feed::{Feed, Step};
+use crate::index::{Index, Progress};
+
+/// Between two commits that queries ask for.
+const COMMIT_INTERVAL_MIN: Duration = Duration::from_millis(500);
+/// A document waits so long when nobody searches.
+const COMMIT_AFTER: Duration = Duration::from_secs(10);
+/// An unused index gives up its threads and files.
+const RELEASE_AFTER: Duration = Duration::from_secs(15);
+/// A batch of this size is committed at once.
+const BATCH_BYTES: usize = 4 << 20;
+/// What a document counts beside its text. A frame counts the same, which bounds a replay.
+const ITEM_BYTES: usize = 128;
+/// An index that is further behind the logs is not current.
+const LAG_MAX: Duration = Duration::from_secs(3);
+const PURGE_RETRY_S_MAX: u32 = 60;
+
+/// Feeds an index while it is polled. It ends only by an error.
+pub(crate) type Indexing = BoxFuture<'static, EngineError>;
+
+pub(crate) async fn open(
+    feed: &Feed,
+    engine: &dyn Engine,
+    generation: u64,
+) -> Result<(Arc<Index>, Indexing), EngineError> {
+    let Opened { reader, writer, checkpoint } = engine.open(generation).await?;
+    // A rebuilt index must exist before the old one goes, even without a document.
+    let pending_since = (checkpoint.is_none() && generation > 0).then(Instant::now);
+    let fingerprint = feed.config.fingerprint();
+    let mut checkpoint = match checkpoint {
+        Some(text) => serde_json::from_str(&text)
+            .map_err(|_| EngineError::Damaged("its checkpoint is unreadable".into()))?,
+        None => Checkpoint::new(generation, fingerprint.clone(), unix_ms()),
+    };
+    checkpoint.require(&fingerprint);
+    let followed = feed.shards.iter().filter_map(|&it| Some((it, checkpoint.cursor(it)?.slot)));
+    let (followed, successor) = (followed.collect(), checkpoint.successor);
+    let progress = Progress { followed, pending_since, successor, ..Progress::default() };
+    let progress = watch::Sender::new(progress);
+    let index = Arc::new(Index::new(generation, reader, progress.subscribe()));
+    let catching_up = catch_up(feed.clone(), Arc::clone(&index), progress.clone());
+    let indexer = Indexer {
+        feed: feed.clone(),
+        index: Arc::clone(&index),
+        progress,
+        writer,
+        is_local: engine.is_local(),
+        checkpoint,
+        batch: Batch::default(),
+        committed_at: Instant::now(),
+        release_at: None,
+        purge: None,
+        next_purge_at_ms: None,
+    };
+    let indexing = async {
+        let Err(error) = tokio::try_join!(indexer.run(), catching_up);
+        error
+    };
+    Ok((index, Box::pin(indexing)))
+}
+
+struct Indexer {
+    feed: Feed,
+    index: Arc<Index>,
+    progress: watch::Sender<Progress>,
+    writer: Box<dyn Writer>,
+    is_local: bool,
+    /// As of the end of the batch.
+    checkpoint: Checkpoint,
+    batch: Batch,
+    committed_at: Instant,
+    release_at: Option<Instant>,
+    purge: Option<Purge>,
+    /// For revisions that came after the running purge began.
+    next_purge_at_ms: Option<u64>,
+}
+
+#[derive(Default)]
+struct Batch {
+    documents: Vec<Document>,
+    bytes: usize,
+    /// A query has come since the last commit.
+    is_wanted: bool,
+    /// The age of its last frame on arrival.
+    lag: Duration,
+}
+
+impl Indexer {
+    async fn run(mut self) -> Result<Infallible, EngineError> {
+        let mut steps = self.feed.follow(&self.checkpoint);
+        loop {
+            let (commit_at, purge_at) = (self.commit_at(), self.purge_at());
+            let is_purging = self.purge.is_some();
+            tokio::select! {
+                Some(step) = steps.recv(), if self.batch.bytes < BATCH_BYTES => self.take(step),
+                () = at(commit_at) => self.commit().await?,
+                () = self.index.asked.notified() => {
+                    self.batch.is_wanted = true;
+                    self.release_at = Some(Instant::now() + RELEASE_AFTER);
+                }
+                () = self.index.damaged.notified() => return Err(unavailable("a query met damage")),
+                () = at(purge_at), if !is_purging => {
+                    self.commit().await?;
+                    self.next_purge_at_ms = None;
+                    self.purge = Some(self.writer.purge().await?);
+                }
+                Some(result) = OptionFuture::from(self.purge.as_mut()) => self.purged(result).await?,
+                () = at(self.release_at), if !is_purging => {
+                    (self.release_at, self.batch.is_wanted) = (None, false);
+                    self.writer.release().await?;
+                }
+            }
+        }
+    }
+
+    fn commit_at(&self) -> Option<Instant> {
+        if self.batch.bytes >= BATCH_BYTES {
+            return Some(self.committed_at);
+        }
+        let since = self.progress.borrow().pending_since?;
+        let soon = self.committed_at + COMMIT_INTERVAL_MIN;
+        Some(if self.batch.is_wanted { soon } else { since + COMMIT_AFTER })
+    }
+
+    fn purge_at(&self) -> Option<Instant> {
+        let left_ms = self.checkpoint.purge_at_ms?.checked_sub(unix_ms());
+        Some(left_ms.map_or(self.committed_at, |ms| Instant::now() + Duration::from_millis(ms)))
+    }
+
+    fn take(&mut self, step: Step) {
+        let now_ms = unix_ms();
+        self.checkpoint.advance(step.shard, step.cursor, step.ts_ms);
+        if step.orders_rebuild {
+            self.checkpoint.order_rebuild(step.ts_ms);
+        }
+        if step.revises {
+            let due_ms = now_ms + u64::from(self.feed.config.purge_after_s) * 1_000;
+            self.checkpoint.purge_at_ms.get_or_insert(due_ms);
+            self.next_purge_at_ms.get_or_insert(due_ms);
+        }
+        self.progress.send_if_modified(|progress| {
+            progress.followed.insert(step.shard, step.cursor.slot);
+            if !step.documents.is_empty() {
+                progress.pending_since.get_or_insert_with(Instant::now);
+            }
+            // Nobody waits for the two fields above to change like this.
+            let successor = self.checkpoint.successor;
+            std::mem::replace(&mut progress.successor, successor) != successor
+        });
+        self.batch.bytes += ITEM_BYTES;
+        for document in step.documents {
+            self.batch.lag = Duration::from_millis(now_ms.saturating_sub(step.ts_ms));
+            self.batch.bytes += ITEM_BYTES + document.text.len();
+            self.batch.documents.push(document);
+        }
+    }
+
+    async fn commit(&mut self) -> Result<(), EngineError> {
+        if let Some(why) = self.feed.disk_trouble().filter(|_| self.is_local) {
+            return Err(unavailable(why));
+        }
+        let Batch { documents, bytes, lag, .. } = std::mem::take(&mut self.batch);
+        let count = documents.len() as u64;
+        let checkpoint = serde_json::to_string(&self.checkpoint).map_err(unavailable)?;
+        self.writer.commit(documents, checkpoint).await?;
+        let now = Instant::now();
+        (self.committed_at, self.release_at) = (now, Some(now + RELEASE_AFTER));
+        self.progress.send_modify(|progress| {
+            progress.pending_since = None;
+            progress.behind_until = (bytes >= BATCH_BYTES && lag > LAG_MAX).then(|| now + LAG_MAX);
+        });
+        let zone = self.feed.zone_name.to_string();
+        metrics::counter!("hearth_search_documents_total", "zone" => zone.clone()).increment(count);
+        metrics::gauge!("hearth_search_lag_seconds", "zone" => zone).set(lag);
+        Ok(())
+    }
+
+    async fn purged(&mut self, result: Result<(), EngineError>) -> Result<(), EngineError> {
+        self.purge = None;
+        self.checkpoint.purge_at_ms = self.next_purge_at_ms;
+        let zone = self.feed.zone_name.to_string();
+        if let Err(error) = result {
+            // An ordinary merge may have taken one of its segments.
+            tracing::warn!(%error, zone, "search purge failed, retrying");
+            let pause_s = self.feed.config.purge_after_s.clamp(1, PURGE_RETRY_S_MAX);
+            self.checkpoint.purge_at_ms = Some(unix_ms() + u64::from(pause_s) * 1_000);
+        } else {
+            metrics::counter!("hearth_search_purges_total", "zone" => zone).increment(1);
+        }
+        self.commit().await
+    }
+}
+
+async fn at(deadline: Option<Instant>) {
+    match deadline {
+        Some(deadline) => sleep_until(deadline).await,
+        None => pending().await,
+    }
+}
+
+/// Sets [`Progress::has_caught_up`]. The logs grow during a long round, so another one follows it.
+async fn catch_up(
+    feed: Feed,
+    index: Arc<Index>,
+    progress: watch::Sender<Progress>,
+) -> Result<(), EngineError> {
+    loop {
+        let begun = Instant::now();
+        join_all(feed.shards.iter().map(|shard| reach_end(&feed, &index, *shard))).await;
+        if begun.elapsed() < LAG_MAX {
+            break;
+        }
+    }
+    if progress.borrow().pending_since.is_some() {
+        index.flush(Duration::ZERO).await;
+    }
+    progress.send_modify(|progress| progress.has_caught_up = true);
+    Ok(())
+}
+
+/// Waits for all that this region now knows as committed. A fork may lower that mark meanwhile.
+async fn reach_end(feed: &Feed, index: &Index, shard: ShardId) {
+    let (store, mut end) = (feed.site.store.here(), Slot(u64::MAX));
+    let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_millis(500));
+    loop {
+        if let Ok(mark) = store.mark(shard, &Mark::Committed).await {
+            end = end.min(mark.unwrap_or_default().slot);
+        }
+        if index.progress.borrow().followed.get(&shard).copied().unwrap_or_default() >= end {
+            return;
+        }
+        backoff.pause().await;
+    }
+}

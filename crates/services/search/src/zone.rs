@@ -1,0 +1,114 @@
+//! Keeps one index of a zone serving. It restarts a failed indexer from its checkpoint, drops a damaged
+//! index, and builds a successor beside the index that answers.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use tasks::Backoff;
+use tokio::sync::watch;
+use tokio::time::{Instant, sleep, timeout};
+use wire::command::Refusal;
+
+use crate::engine::{Engine, EngineError, unavailable};
+use crate::feed::Feed;
+use crate::index::{Index, REFRESH_TIMEOUT, not_now};
+use crate::indexer::{self, Indexing};
+
+const RESTART_MIN: Duration = Duration::from_millis(500);
+const RESTART_MAX: Duration = Duration::from_secs(20);
+/// A replaced index stays for running queries, and for other nodes that share it.
+const REMOVE_AFTER: Duration = Duration::from_secs(20);
+
+pub(crate) struct Zone {
+    feed: Feed,
+    pub(crate) engine: Box<dyn Engine>,
+    /// It goes on answering while its indexer is down.
+    serving: watch::Sender<Option<Arc<Index>>>,
+}
+
+impl Zone {
+    pub(crate) fn start(feed: Feed, engine: Box<dyn Engine>) -> Arc<Self> {
+        let zone = Arc::new(Self { feed, engine, serving: watch::Sender::new(None) });
+        zone.feed.site.tasks.spawn_until_stop("search index", Arc::clone(&zone).supervise());
+        zone
+    }
+
+    pub(crate) async fn index(&self) -> Result<Arc<Index>, Refusal> {
+        let mut serving = self.serving.subscribe();
+        let opened = timeout(REFRESH_TIMEOUT, serving.wait_for(Option::is_some)).await;
+        opened.ok().and_then(|index| index.ok()?.clone()).ok_or_else(not_now)
+    }
+
+    async fn supervise(self: Arc<Self>) {
+        let mut backoff = Backoff::new(RESTART_MIN, RESTART_MAX);
+        loop {
+            let begun = Instant::now();
+            let Err(error) = self.serve().await;
+            let zone = self.feed.zone_name.to_string();
+            tracing::warn!(%error, zone, "search indexer failed, restarting from its checkpoint");
+            metrics::counter!("hearth_search_failures_total", "zone" => zone).increment(1);
+            if begun.elapsed() > RESTART_MAX {
+                backoff.reset();
+            }
+            backoff.pause().await;
+            // The mount point of a failed disk may be empty now.
+            while self.engine.is_local() && self.feed.disk_trouble().is_some() {
+                sleep(RESTART_MIN).await;
+            }
+        }
+    }
+
+    async fn serve(&self) -> Result<Infallible, EngineError> {
+        let mut generations = self.engine.generations().await?;
+        generations.sort_unstable();
+        let (mut index, mut indexing) = self.open(generations.first().map_or(0, |it| *it)).await?;
+        // A rebuild that was interrupted.
+        let mut unfinished = generations.last().copied().filter(|it| *it > index.generation);
+        loop {
+            self.serving.send_replace(Some(Arc::clone(&index)));
+            let successor = async {
+                self.remove_before(index.generation).await?;
+                if unfinished.is_none() {
+                    index.until(|progress| progress.successor.is_some()).await;
+                }
+                let generation = unfinished.take().or(index.progress.borrow().successor);
+                self.build(generation.ok_or_else(|| unavailable("its indexer has ended"))?).await
+            };
+            (index, indexing) = tokio::select! {
+                error = indexing => return Err(error),
+                built = successor => built?,
+            };
+        }
+    }
+
+    async fn open(&self, generation: u64) -> Result<(Arc<Index>, Indexing), EngineError> {
+        let open = || indexer::open(&self.feed, &*self.engine, generation);
+        let opened = open().await;
+        let Err(EngineError::Damaged(why)) = &opened else { return opened };
+        let zone = &*self.feed.zone_name;
+        tracing::warn!(why, zone, generation, "search index is damaged, rebuilding it");
+        self.engine.remove(generation).await?;
+        open().await
+    }
+
+    async fn build(&self, generation: u64) -> Result<(Arc<Index>, Indexing), EngineError> {
+        let zone = &*self.feed.zone_name;
+        tracing::info!(zone, generation, "rebuilding the search index");
+        let (index, mut indexing) = self.open(generation).await?;
+        tokio::select! {
+            error = &mut indexing => return Err(error),
+            true = index.until(|progress| progress.has_caught_up) => {}
+        }
+        tracing::info!(zone, generation, "search index is rebuilt");
+        Ok((index, indexing))
+    }
+
+    async fn remove_before(&self, serving: u64) -> Result<(), EngineError> {
+        for old in self.engine.generations().await?.into_iter().filter(|it| *it < serving) {
+            sleep(REMOVE_AFTER).await;
+            self.engine.remove(old).await?;
+        }
+        Ok(())
+    }
+}
