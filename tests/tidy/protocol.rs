@@ -1,4 +1,4 @@
-//! `docs/openapi.yaml`, `docs/asyncapi.yaml` and `docs/protocol.md` against the code, both ways.
+//! `docs/reference/openapi.yaml`, `docs/reference/asyncapi.yaml` and `docs/protocol.md` against the code, both ways.
 //!
 //! The types of `wire::client` are read by a parser, not by serde, so that a field is seen even
 //! when no example has it.

@@ -1,5 +1,5 @@
 /**
- * Every JSON route of an edge, typed from docs/openapi.yaml. It needs no socket.
+ * Every JSON route of an edge, typed from docs/reference/openapi.yaml. It needs no socket.
  *
  * A request goes from edge to edge until one answers or `httpTimeoutMs` is over. Repeating is safe,
  * with one exception: a lost answer may leave a second, unused group, link, hook or upload.

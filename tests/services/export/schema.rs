@@ -1,11 +1,11 @@
-//! Holds `docs/export.schema.json` and `docs/export.asyncapi.yaml` against exported records.
+//! Holds `docs/reference/export.schema.json` and `docs/reference/export.asyncapi.yaml` against exported records.
 
 use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
-const SCHEMA: &str = include_str!("../../../docs/export.schema.json");
-const ASYNCAPI: &str = include_str!("../../../docs/export.asyncapi.yaml");
+const SCHEMA: &str = include_str!("../../../docs/reference/export.schema.json");
+const ASYNCAPI: &str = include_str!("../../../docs/reference/export.asyncapi.yaml");
 
 /// Each record fits, no field of one is missing in the schema, and each type is among them.
 pub(super) fn describes(records: &[Value]) {

@@ -4,8 +4,8 @@ use serde_json::Value;
 
 use crate::tidy::tree::read;
 
-pub(super) const OPENAPI: &str = "docs/openapi.yaml";
-pub(super) const ASYNCAPI: &str = "docs/asyncapi.yaml";
+pub(super) const OPENAPI: &str = "docs/reference/openapi.yaml";
+pub(super) const ASYNCAPI: &str = "docs/reference/asyncapi.yaml";
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 

@@ -1,4 +1,4 @@
-//! What leaves, and in which form: `docs/export.schema.json`. Each change of a chat is one record,
+//! What leaves, and in which form: `docs/reference/export.schema.json`. Each change of a chat is one record,
 //! so `ver` has no holes. Payloads are those that clients get.
 
 use serde::{Deserialize, Serialize};
