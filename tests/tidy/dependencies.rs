@@ -5,7 +5,7 @@ use cargo_metadata::DependencyKind::Normal;
 use super::finding::{Finding, none};
 use super::tree::{Member, files, members, read, workspace_dependencies};
 
-const EXPLAINED: &str = "docs/dependencies.md";
+const EXPLAINED: &str = "docs/internals/dependencies.md";
 
 /// The outside crates that have a line: a table row that starts with the name in backticks, and
 /// what follows it.
@@ -68,7 +68,7 @@ fn every_outside_library_is_explained_in_one_line() {
         );
     }
     none(
-        "docs/dependencies.md explains the outside crates and npm packages, and nothing else",
+        "docs/internals/dependencies.md explains the outside crates and npm packages, and nothing else",
         "a line `| name | what for | why this one |` for each, with the name in backticks; take the line of a dropped one out",
         findings,
     );
@@ -83,7 +83,7 @@ fn every_version_of_the_workspace_is_wanted_by_some_crate() {
         workspace_dependencies().into_iter().filter(|(name, _)| !wanted.contains(name.as_str()));
     none(
         "the root manifest names only versions that some crate asks for",
-        "take it out of [workspace.dependencies] and out of docs/dependencies.md; it comes back with the code that needs it",
+        "take it out of [workspace.dependencies] and out of docs/internals/dependencies.md; it comes back with the code that needs it",
         unwanted
             .map(|(name, _)| Finding::new("Cargo.toml", format!("nobody depends on `{name}`")))
             .collect(),

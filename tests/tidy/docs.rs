@@ -4,7 +4,7 @@ use super::finding::{Finding, none};
 use super::tree::{exists, files, members, read};
 
 /// The page that walks one message through the system.
-const WALK: &str = "docs/architecture.md";
+const WALK: &str = "docs/internals/architecture.md";
 
 fn pages() -> Vec<String> {
     files().into_iter().filter(|file| file.ends_with(".md")).collect()
@@ -75,7 +75,7 @@ fn the_walk_of_a_message_leads_into_every_part() {
             && !targets.iter().any(|target| target.starts_with(&folder) || *target == member.dir)
     });
     none(
-        "docs/architecture.md links to a file of every crate",
+        "docs/internals/architecture.md links to a file of every crate",
         "say where on a message's way the crate stands, with a link to the file where that begins",
         missing.map(|member| Finding::new(WALK, format!("no link into {}", member.dir))).collect(),
     );

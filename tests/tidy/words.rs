@@ -56,7 +56,8 @@ const PHRASES: &[(&str, &str)] = &[
 ];
 
 /// Pages that tell which words were retired.
-const TELL_OF_THEM: &[&str] = &["docs/decisions/0009-lines-and-words.md", "tests/tidy/words.rs"];
+const TELL_OF_THEM: &[&str] =
+    &["docs/internals/decisions/0009-formatting-and-terminology.md", "tests/tidy/words.rs"];
 
 #[test]
 fn retired_words_stay_retired() {
@@ -78,7 +79,7 @@ fn retired_words_stay_retired() {
             findings.push(Finding::on_line(file, line, what));
         }
     });
-    none("one word, one meaning, the field's", "see docs/glossary.md", findings);
+    none("one word, one meaning, the field's", "see docs/reference/glossary.md", findings);
 }
 
 #[test]

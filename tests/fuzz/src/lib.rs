@@ -72,7 +72,7 @@ pub fn golden(file: &str) -> Vec<Vec<u8>> {
 
 /// The JSON objects that `docs/protocol.md` shows, each in a line.
 pub fn documented() -> impl Iterator<Item = &'static str> {
-    include_str!("../../../docs/protocol.md").lines().filter(|line| line.starts_with('{'))
+    include_str!("../../../docs/reference/protocol.md").lines().filter(|line| line.starts_with('{'))
 }
 
 /// An input that stands for several: before each of them its length, in two bytes.

@@ -5,7 +5,7 @@ use super::types;
 use crate::tidy::finding::{Finding, none};
 use crate::tidy::tree::read;
 
-const PAGE: &str = "docs/protocol.md";
+const PAGE: &str = "docs/reference/protocol.md";
 
 fn page() -> String {
     read(PAGE).unwrap_or_default()
@@ -43,7 +43,7 @@ fn the_page_lists_every_error_and_close_code() {
             findings.push(Finding::new(PAGE, format!("no row | `{code}` | …")));
         }
     }
-    none("docs/protocol.md says what every code means", "give it a row", findings);
+    none("docs/reference/protocol.md says what every code means", "give it a row", findings);
 }
 
 #[test]
@@ -61,7 +61,7 @@ fn the_page_speaks_of_every_frame_and_every_route() {
         }
     }
     none(
-        "docs/protocol.md tells the whole protocol",
+        "docs/reference/protocol.md tells the whole protocol",
         "say what it is for, with an example where one helps",
         findings,
     );
@@ -86,7 +86,7 @@ fn the_examples_of_the_page_are_taken_by_the_code() {
         }
     }
     none(
-        "the examples of docs/protocol.md are taken by the code",
+        "the examples of docs/reference/protocol.md are taken by the code",
         "correct the example; a fence ```json holds frames, a fence ```json TypeName a body of HTTP",
         findings,
     );

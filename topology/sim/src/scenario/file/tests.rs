@@ -337,13 +337,18 @@ fn every_key_belongs_to_a_kind_and_every_kind_has_only_keys() {
 
 #[test]
 fn the_page_on_simulation_explains_every_key_and_kind() {
-    let page = include_str!("../../../../../docs/simulation.md");
+    let page = include_str!("../../../../../docs/internals/simulation.md");
     for key in KEYS {
-        assert!(page.contains(&format!("`{}`", key.key)), "docs/simulation.md lacks `{}`", key.key);
+        assert!(
+            page.contains(&format!("`{}`", key.key)),
+            "docs/internals/simulation.md lacks `{}`",
+            key.key
+        );
     }
     for (kind, own) in KINDS {
         let row = page.lines().find(|line| line.starts_with(&format!("| `{kind}` |")));
-        let row = row.unwrap_or_else(|| panic!("docs/simulation.md has no row for `{kind}`"));
+        let row =
+            row.unwrap_or_else(|| panic!("docs/internals/simulation.md has no row for `{kind}`"));
         assert!(own.iter().all(|key| row.contains(&format!("`{key}`"))), "{row}");
     }
     let example = page.split("```toml\n").nth(1).and_then(|rest| rest.split("```").next()).unwrap();
