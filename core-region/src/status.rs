@@ -2,8 +2,8 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use conversation::overload::Work;
 use conversation::shard::Term;
+use limits::overload::Work;
 use tokio::sync::watch;
 use wire::{NodeId, ShardId, Slot};
 

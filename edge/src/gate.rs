@@ -248,7 +248,7 @@ async fn admit_stream(
 /// A place for one more session of a user.
 pub(crate) async fn start(shared: &Shared, actor: &Actor) -> Result<Box<Starting>, Refused> {
     let most = shared.rates.limits(&actor.tenant).sessions_per_device_type;
-    let place = shared.places.take(Devices::of(actor), most.into());
+    let place = shared.places.try_acquire(Devices::of(actor), most.into());
     let place = place.ok_or_else(|| too_many_sessions(actor))?;
     if shared.sessions.len() >= shared.limits.sessions {
         return Err(overloaded());

@@ -49,7 +49,6 @@ mod transport;
 mod drain;
 mod options;
 mod peers;
-mod places;
 mod shared;
 mod shedding;
 
@@ -66,7 +65,7 @@ pub use gate::tls::{Tls, TlsError};
 pub use options::{EdgeOptions, EdgeUrls, Limits, Origins, Site};
 pub use route::LinkStatus;
 
-use conversation::overload::Work;
+use limits::overload::Work;
 use presence::Presences;
 use shared::Shared;
 use tasks::Tasks;

@@ -9,11 +9,11 @@
 //! that a user may ask. Even within a burst their pages travel one after the other, so that acks on
 //! the same link get in between.
 
-use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
+use limits::ExpiringMap;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
@@ -36,7 +36,7 @@ pub(crate) struct Budget {
     total: Arc<Semaphore>,
     total_units: u32,
     share_units: u32,
-    shares: Mutex<HashMap<(TenantId, UserId), Arc<Share>>>,
+    shares: ExpiringMap<(TenantId, UserId), Arc<Share>>,
 }
 
 /// What one user may have.
@@ -76,7 +76,7 @@ impl Budget {
             total: Arc::new(Semaphore::new(total_units as usize)),
             total_units,
             share_units: units(bytes / SHARES).clamp(1, total_units),
-            shares: Mutex::default(),
+            shares: ExpiringMap::new(usize::MAX),
         }
     }
 
@@ -89,7 +89,7 @@ impl Budget {
         bytes_per_second: u32,
     ) -> Option<Held> {
         let units = units(bytes).clamp(1, self.share_units);
-        let user = self.share(actor);
+        let user = self.share(actor)?;
         // What is their own first: whoever waits for that stands in nobody's way.
         let share = user.room.clone().acquire_many_owned(units).await.ok()?;
         let under_way = Some(user.turn().await);
@@ -97,27 +97,23 @@ impl Budget {
         Some(Held { share, total, user, bytes_per_second, under_way })
     }
 
-    fn share(&self, actor: &Actor) -> Arc<Share> {
+    fn share(&self, actor: &Actor) -> Option<Arc<Share>> {
         let key = (actor.tenant.clone(), actor.user.clone());
         let new = || {
             let room = Arc::new(Semaphore::new(self.share_units as usize));
             let paid = Mutex::new(Paid { at_pace: Instant::now(), at_peak: Instant::now() });
             Arc::new(Share { room, paid, last_page: tokio::sync::Mutex::default() })
         };
-        self.lock().entry(key).or_insert_with(new).clone()
+        self.shares.update(key, new, |share| share.clone())
     }
 
     /// Forgets the shares of those who have nothing and owe nothing, and reports what is held,
     /// bytes.
     pub(crate) fn tidy(&self) -> usize {
         let now = Instant::now();
-        self.lock().retain(|_, share| Arc::strong_count(share) > 1 || share.paid().at_pace > now);
+        self.shares.evict(|share| Arc::strong_count(share) == 1 && share.paid().at_pace <= now);
         let free = self.total.available_permits();
         (self.total_units as usize).saturating_sub(free) * UNIT_BYTES
-    }
-
-    fn lock(&self) -> MutexGuard<'_, HashMap<(TenantId, UserId), Arc<Share>>> {
-        self.shares.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -214,7 +210,7 @@ mod tests {
         assert!(hold("late", MIB / 2).is_some());
         drop((page, others));
         tokio::time::advance(BURST).await;
-        assert_eq!((budget.tidy(), budget.lock().len()), (0, 0));
+        assert_eq!((budget.tidy(), budget.shares.len()), (0, 0));
     }
 
     #[tokio::test(start_paused = true)]
@@ -245,7 +241,7 @@ mod tests {
         assert_eq!(burst().await, 2);
         tokio::time::advance(BURST * 2).await;
         budget.tidy();
-        assert!(budget.lock().is_empty());
+        assert!(budget.shares.is_empty());
     }
 
     #[tokio::test(start_paused = true)]

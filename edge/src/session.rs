@@ -21,11 +21,12 @@ pub(crate) mod tickets;
 
 use std::sync::Arc;
 
+use limits::Permit;
+
 use crate::backfill;
 use crate::delivery::recipient::Listen;
 use crate::gate::standing;
 use crate::gate::storm::Start;
-use crate::places::Place;
 use crate::rates::Devices;
 use crate::region::Registration;
 use crate::shared::Shared;
@@ -36,7 +37,7 @@ pub(crate) struct Starting {
     /// To be among those that start.
     pub(crate) start: Start,
     /// Among those of its user.
-    pub(crate) place: Place<Devices>,
+    pub(crate) place: Permit<Devices>,
     /// And among those at other edges.
     pub(crate) registration: Registration,
     /// Its number here, and when it was admitted, milliseconds since 1970.
@@ -57,7 +58,7 @@ pub(crate) async fn begin(
         session.outbox.close(state::TOKEN_WITHDRAWN);
     }
     let Starting { start: permit, place, registration, name: _ } = *starting;
-    place.keep();
+    place.forget();
     registration.keep();
     shared.region.note_opened(session);
     start::start(shared, session, listen).await;
@@ -69,7 +70,7 @@ pub(crate) async fn begin(
 /// Ends a session: nothing more reaches it.
 pub(crate) fn end(shared: &Shared, session: &Session) {
     shared.sessions.remove(session);
-    shared.places.leave(&Devices::of(&session.actor));
+    shared.places.release(&Devices::of(&session.actor));
     shared.region.note_ended(session);
     session.outbox.end();
     // After the outbox: whoever finds that open may still add to what ends here.

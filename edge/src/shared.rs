@@ -4,13 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
+use limits::{ByteRateLimiter, KeyedSemaphore};
 use tasks::Tasks;
 use tokio::sync::{Semaphore, oneshot};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use topology::World;
 use wire::command::Refusal;
-use wire::{ConversationId, ErrorCode, NodeId, TenantId};
+use wire::{ConversationId, ErrorCode, NodeId, TenantId, UserId};
 
 use crate::backfill::flights::Flights;
 use crate::gate::addresses::Addresses;
@@ -23,7 +24,6 @@ use crate::gate::suspensions::Suspensions;
 use crate::gate::tls::Handshakes;
 use crate::memory::Budget;
 use crate::options::{EdgeOptions, EdgeUrls, Limits, Origins};
-use crate::places::Places;
 use crate::presence::Presences;
 use crate::rates::{Devices, Rates};
 use crate::region::Region;
@@ -32,7 +32,6 @@ use crate::session::registry::Registry;
 use crate::session::state::TOKEN_WITHDRAWN;
 use crate::session::tickets::UsedTickets;
 use crate::shedding::Shedding;
-use crate::transport::turns::Turns;
 
 /// See the module.
 pub(crate) struct Shared {
@@ -70,9 +69,9 @@ pub(crate) struct Shared {
     /// The memory for pages of history.
     pub(crate) memory: Budget,
     /// When the sessions of a user may handle their next large frame.
-    pub(crate) turns: Turns,
+    pub(crate) turns: ByteRateLimiter<(TenantId, UserId)>,
     /// How many sessions each user has.
-    pub(crate) places: Arc<Places<Devices>>,
+    pub(crate) places: KeyedSemaphore<Devices>,
     /// One permit a session over plain HTTP: it keeps the place of its connection.
     pub(crate) plain: Arc<Semaphore>,
     /// What it leaves undone now.
@@ -125,8 +124,8 @@ impl Shared {
             region: Arc::new(Region::new(&node, &world, &regional)),
             bots: Arc::new(Bots::new(world.clone(), route.mesh.clone())),
             rates: Rates::new(&world),
-            turns: Turns::default(),
-            places: Arc::default(),
+            turns: ByteRateLimiter::new(std::time::Duration::from_millis(8)),
+            places: KeyedSemaphore::default(),
             suspensions: Suspensions::default(),
             spent: SpentTokens::default(),
             pages: Flights::default(),

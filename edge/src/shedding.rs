@@ -1,5 +1,5 @@
 //! What this edge leaves undone while it is late with its work. The rule is
-//! [`conversation::overload`].
+//! [`limits::overload`].
 //!
 //! The measure is how long a task that is due waits until it runs. The frames of all clients wait as
 //! long. What is shed is dropped, put off, or refused with `overloaded`:
@@ -17,7 +17,7 @@ pub(crate) mod delays;
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use conversation::overload::Work;
+use limits::overload::Work;
 use wire::ErrorCode;
 use wire::command::Refusal;
 

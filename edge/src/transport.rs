@@ -3,5 +3,4 @@
 //! [outbox](crate::session::outbox) holds. It decides nothing.
 
 pub(crate) mod plain;
-pub(crate) mod turns;
 pub(crate) mod websocket;

@@ -9,6 +9,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("conversation", &["wire"]),
     ("topology", &["wire"]),
     ("tasks", &[]),
+    ("limits", &[]),
     ("net", &["wire"]),
     ("mesh", &["net", "tasks", "wire"]),
     ("shard-client", &["mesh", "tasks", "topology", "wire"]),
@@ -23,6 +24,7 @@ const ARROWS: &[(&str, &[&str])] = &[
             "static-files",
             "auth",
             "conversation",
+            "limits",
             "mesh",
             "net",
             "node",
@@ -38,6 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "auth",
             "conversation",
+            "limits",
             "mesh",
             "net",
             "node",
@@ -51,6 +54,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         "service",
         &[
             "conversation",
+            "limits",
             "core-region",
             "mesh",
             "net",
@@ -77,7 +81,7 @@ const ARROWS: &[(&str, &[&str])] = &[
 
 /// No service knows another.
 const OF_A_SERVICE: &[&str] =
-    &["auth", "conversation", "net", "tasks", "service", "store", "topology", "wire"];
+    &["auth", "conversation", "limits", "net", "tasks", "service", "store", "topology", "wire"];
 
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
@@ -90,6 +94,7 @@ const EVERYONE: &[&str] = &[
     "export",
     "hearth",
     "hooks",
+    "limits",
     "media",
     "mesh",
     "moderation",

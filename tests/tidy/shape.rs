@@ -46,7 +46,7 @@ const STDIN: (&str, &str) =
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
 
-const RULES: &[&str] = &["wire", "conversation", "topology"];
+const RULES: &[&str] = &["wire", "conversation", "topology", "limits"];
 
 const BANS: &[Ban] = &[
     ban(

@@ -1,7 +1,7 @@
 //! Requests that wait until the owner task has room for more: in turns over tenants and their users,
 //! and over nodes that ask for themselves. While there is room, requests pass by here.
 
-use conversation::fair_queue::FairQueue;
+use limits::fair_queue::FairQueue;
 use wire::command::{Command, MeshCommand, Refusal};
 use wire::{ErrorCode, NodeId, TenantId, UserId};
 

@@ -1,12 +1,12 @@
 //! What the owner of a shard leaves undone while requests wait long for their turn. The rule is
-//! [`conversation::overload`].
+//! [`limits::overload`].
 //!
 //! Typing is dropped. Receipts are committed, and nobody is told of them. Pages and searches that
 //! users ask for are refused; what edges need to bring messages is read. Messages are refused only
 //! when the [backlog](super::backlog) is full: a log that stands still for seconds, as in a takeover,
 //! is no overload.
 
-use conversation::overload::{Overload, Work};
+use limits::overload::{Overload, Work};
 use tokio::time::Instant;
 use wire::command::{Query, Refusal};
 use wire::{ErrorCode, ShardId};

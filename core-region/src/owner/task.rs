@@ -4,10 +4,10 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use conversation::moving::Offer;
-use conversation::overload::Work;
 use conversation::shard::Term;
 use conversation::shard::owner::Stopped;
 use futures_util::stream::StreamExt;
+use limits::overload::Work;
 use mesh::WallClock;
 use tokio::sync::mpsc;
 use tokio::time::Instant;

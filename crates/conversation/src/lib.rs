@@ -22,8 +22,6 @@
 //! | [`projection`] | the rows that a committed frame becomes |
 //! | [`completeness`] | whether one region has all of a page |
 //! | [`consumer`] | which rows of the log a consumer may read |
-//! | [`fair_queue`] | whose request is next, where many wait |
-//! | [`overload`] | what is shed, and in which order, while work waits too long |
 //! | [`request_queue`] | in which order the requests of one conversation are served |
 //! | [`trim`] | how far the log may be trimmed |
 //! | [`rebuild`] | the frames a consumer reads instead where the log has been trimmed |
@@ -41,12 +39,10 @@ pub mod dedupe;
 pub mod delivery;
 pub mod directory;
 pub mod edge_cursor;
-pub mod fair_queue;
 pub mod inbox;
 pub mod invariants;
 pub mod log;
 pub mod moving;
-pub mod overload;
 pub mod people;
 pub mod presence;
 pub mod projection;

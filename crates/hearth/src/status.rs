@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use conversation::overload::Work;
 use core_region::Stage;
+use limits::overload::Work;
 use node::Readiness;
 use node::console::State;
 use serde::Serialize;

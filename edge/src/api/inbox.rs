@@ -6,11 +6,12 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::State;
-use conversation::overload::Work;
+use limits::overload::Work;
 use serde::Deserialize;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
 use wire::command::{Answer, Glimpse, InboxLine, InboxPlace, LastMessage, Query};
-use wire::{ConversationId, ErrorCode, limits};
+use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
+use wire::{ConversationId, ErrorCode};
 
 use super::extract::{self, With};
 use super::problem::Refused;
@@ -32,7 +33,7 @@ pub(crate) async fn inbox(
 ) -> Result<Out<InboxResponse>, Refused> {
     shared.shedding.admit(Work::Reads)?;
     let cursor = cursor.map(|text| text.parse()).transpose()?;
-    let limit = extract::limit(limit, limits::INBOX_PAGE_DEFAULT, limits::INBOX_PAGE_MAX)?;
+    let limit = extract::limit(limit, INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX)?;
     let own = shared.world.user_stream_id(&user.actor.tenant, &user.actor.user);
     let own = own.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     let ask = |query| shared.route.read_inbox(own, user.actor.clone(), query);

@@ -3,9 +3,9 @@
 
 use axum::body::Body;
 use axum::response::Response;
-use conversation::overload::Work;
 use http::HeaderValue;
 use http::header::CONTENT_TYPE;
+use limits::overload::Work;
 use serde::Serialize;
 use wire::ErrorCode;
 use wire::change::Recorded;

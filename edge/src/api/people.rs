@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use axum::Json as Out;
 use axum::extract::State;
-use conversation::overload::Work;
 use conversation::people;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use http::StatusCode;
+use limits::overload::Work;
 use serde::Deserialize;
 use wire::client::person::{
     BlocksResponse, ConversationSettingsPayload, MePayload, PatchConversationSettings, PatchMe,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::State;
-use conversation::overload::Work;
+use limits::overload::Work;
 use serde::Deserialize;
 use wire::client::http::{DeviceReceipt, ReceiptsEntry, ReceiptsResponse};
 use wire::command::{Answer, Query};

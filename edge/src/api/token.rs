@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Json as Out;
 use axum::extract::{Request, State};
-use conversation::overload::Work;
+use limits::overload::Work;
 use tasks::clock::unix_ms;
 use wire::DeviceId;
 use wire::client::http::{StreamTokenRequest, StreamTokenResponse};
@@ -30,7 +30,7 @@ pub(crate) async fn stream_token(
     // The checks of the upgrade: a browser cannot see why one was refused.
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
     let most = shared.rates.limits(&actor.tenant).sessions_per_device_type;
-    if !shared.places.has_room(&Devices::of(&actor), most.into()) {
+    if !shared.places.is_available(&Devices::of(&actor), most.into()) {
         return Err(gate::too_many_sessions(&actor));
     }
     if shared.sessions.len() >= shared.limits.sessions {

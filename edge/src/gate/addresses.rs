@@ -8,10 +8,10 @@ use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use limits::{KeyedSemaphore, Permit};
 use tokio::time::Instant;
 
 use crate::options::Limits;
-use crate::places::{Place, Places};
 use crate::rates::{Single, per_second};
 
 /// How long a stranger counts at least.
@@ -27,15 +27,15 @@ pub(crate) struct Addresses {
     connections_max: u32,
     strangers_max: u32,
     count_loopback: bool,
-    connections: Arc<Places<IpAddr>>,
-    strangers: Arc<Places<IpAddr>>,
+    connections: KeyedSemaphore<IpAddr>,
+    strangers: KeyedSemaphore<IpAddr>,
     /// Those who have left, with the end of their minute.
-    left: Mutex<Vec<(Instant, Place<IpAddr>)>>,
+    left: Mutex<Vec<(Instant, Permit<IpAddr>)>>,
     told: Single,
 }
 
 /// A connection of an address, as long as it is held. None when it does not count.
-pub(crate) type Counted = Option<Place<IpAddr>>;
+pub(crate) type Counted = Option<Permit<IpAddr>>;
 
 /// Somebody who has not shown a good token. Dropped, they still count for the rest of their minute.
 pub(crate) struct Stranger {
@@ -66,8 +66,8 @@ impl Addresses {
             connections_max: number(limits.connections_per_address),
             strangers_max: number(limits.strangers_per_minute),
             count_loopback: limits.count_loopback,
-            connections: Arc::default(),
-            strangers: Arc::default(),
+            connections: KeyedSemaphore::default(),
+            strangers: KeyedSemaphore::default(),
             left: Mutex::default(),
             told: per_second(TOLD_PER_SECOND),
         })
@@ -91,14 +91,14 @@ impl Addresses {
 
     fn take(
         &self,
-        places: &Arc<Places<IpAddr>>,
+        places: &KeyedSemaphore<IpAddr>,
         address: IpAddr,
         most: u32,
     ) -> Result<Counted, TooMany> {
         if !self.count_loopback && address.to_canonical().is_loopback() {
             return Ok(None);
         }
-        places.take(block_of(address), most).map(Some).ok_or(TooMany)
+        places.try_acquire(block_of(address), most).map(Some).ok_or(TooMany)
     }
 
     /// Forgets the strangers whose minute is over.
@@ -111,7 +111,7 @@ impl Addresses {
         }
     }
 
-    fn left(&self) -> MutexGuard<'_, Vec<(Instant, Place<IpAddr>)>> {
+    fn left(&self) -> MutexGuard<'_, Vec<(Instant, Permit<IpAddr>)>> {
         self.left.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

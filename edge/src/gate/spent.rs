@@ -1,27 +1,27 @@
-//! Stream tokens that were used: each opens one session at this edge.
+//! Replay protection for stream tokens: each token opens at most one session at this edge.
 
-use std::collections::HashMap;
-use std::sync::{Mutex, PoisonError};
+use limits::ExpiringMap;
 
-/// Tokens that are remembered. They live for a minute, and each has opened a session.
+/// Maximum number of remembered tokens. A token lives for a minute at most.
 const TOKENS_MAX: usize = 1_000_000;
 
-/// The numbers of spent tokens, with the time until which they would be good.
-#[derive(Default)]
-pub(crate) struct SpentTokens(Mutex<HashMap<u128, u64>>);
+/// The expiry time of each spent token, by token number.
+pub(crate) struct SpentTokens(ExpiringMap<u128, Option<u64>>);
+
+impl Default for SpentTokens {
+    fn default() -> Self {
+        Self(ExpiringMap::new(TOKENS_MAX))
+    }
+}
 
 impl SpentTokens {
-    /// Spends a token. False when it was spent before, or when no more can be remembered.
+    /// Marks a token as spent. Returns false if it already was, or if the table is full.
     pub(super) fn spend(&self, number: u128, exp_ms: u64) -> bool {
-        let mut spent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        spent.len() < TOKENS_MAX && spent.insert(number, exp_ms).is_none()
+        self.0.update(number, || None, |spent| spent.replace(exp_ms).is_none()).unwrap_or(false)
     }
 
-    /// Forgets those that are good for nothing by now.
     pub(crate) fn tidy(&self, now_ms: u64) {
-        let mut spent = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        spent.retain(|_, exp_ms| *exp_ms > now_ms);
-        spent.shrink_to_fit();
+        self.0.evict(|exp_ms| *exp_ms <= Some(now_ms));
     }
 }
 
@@ -35,6 +35,6 @@ mod tests {
         assert!(tokens.spend(1, 100) && tokens.spend(2, 200));
         assert!(!tokens.spend(1, 100));
         tokens.tidy(150);
-        assert_eq!(tokens.0.lock().unwrap().len(), 1);
+        assert_eq!(tokens.0.len(), 1);
     }
 }

@@ -12,7 +12,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
-use conversation::overload::Work;
+use limits::overload::Work;
 use mesh::{Mesh, Receiver, Sender};
 use shard_client::{OwnerView, connect};
 use tasks::Backoff;

@@ -7,7 +7,7 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use conversation::fair_queue::FairQueue;
+use limits::fair_queue::FairQueue;
 use shard_client::Pending;
 use shard_client::pending::Request;
 use wire::command::Actor;

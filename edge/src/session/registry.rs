@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 use tasks::clock::unix_ms;
 
-use conversation::overload::Work;
+use limits::overload::Work;
 use tokio::time::Instant;
 
 use super::state::Session;
@@ -99,7 +99,7 @@ pub(crate) async fn watch_clocks(shared: Arc<Shared>) {
         shared.route.tick(shared.limits.linger);
         shared.presences.tick();
         shared.addresses.tidy();
-        shared.turns.tidy();
+        shared.turns.evict_expired(Instant::now().into_std());
         if tidied.elapsed() >= TIDY_INTERVAL {
             tidied = Instant::now();
             shared.rates.tidy();

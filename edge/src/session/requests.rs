@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::delivery::Settling;
-use conversation::overload::Work;
+use limits::overload::Work;
 use tasks::clock::unix_ms;
 use wire::client::event::{AckPayload, PongPayload, ReceiptKind, TokenRenewedPayload};
 use wire::client::request::RequestBody;

@@ -1,10 +1,10 @@
 //! Resume tickets that were used. Each is good once, and the edge that has made one remembers it
 //! for as long as it would be good.
 
-use std::collections::{BTreeSet, HashMap};
-use std::sync::{Mutex, PoisonError};
+use std::collections::BTreeSet;
 
 use auth::{RESUME_TTL_S, ResumeTicket};
+use limits::ExpiringMap;
 use wire::{TenantId, UserId};
 
 /// Used tickets remembered of one user. Full: the oldest is forgotten, and none that is as old or
@@ -14,8 +14,13 @@ const TICKETS_PER_USER: usize = 64;
 const USERS_MAX: usize = 1_000_000;
 
 /// See the module.
-#[derive(Default)]
-pub(crate) struct UsedTickets(Mutex<HashMap<(TenantId, UserId), Used>>);
+pub(crate) struct UsedTickets(ExpiringMap<(TenantId, UserId), Used>);
+
+impl Default for UsedTickets {
+    fn default() -> Self {
+        Self(ExpiringMap::new(USERS_MAX))
+    }
+}
 
 #[derive(Default)]
 struct Used {
@@ -43,23 +48,17 @@ impl UsedTickets {
     /// Uses a ticket. False when it was used before, or when that is not known any more.
     pub(crate) fn take(&self, ticket: &ResumeTicket) -> bool {
         let ResumeTicket { tenant, user, number, made_ms, .. } = ticket;
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (tenant.clone(), user.clone());
-        if users.len() >= USERS_MAX && !users.contains_key(&key) {
-            return false;
-        }
-        users.entry(key).or_default().take((*made_ms, *number))
+        self.0.update(key, Used::default, |used| used.take((*made_ms, *number))).unwrap_or(false)
     }
 
     /// Forgets those that are too old to be taken.
     pub(crate) fn tidy(&self, now_ms: u64) {
         let oldest = now_ms.saturating_sub(RESUME_TTL_S * 1_000);
-        let mut users = self.0.lock().unwrap_or_else(PoisonError::into_inner);
-        users.retain(|_, used| {
+        self.0.evict(|used| {
             used.tickets = used.tickets.split_off(&(oldest, 0));
-            !used.tickets.is_empty() || used.forgotten_ms > oldest
+            used.tickets.is_empty() && used.forgotten_ms <= oldest
         });
-        users.shrink_to_fit();
     }
 }
 
@@ -80,7 +79,8 @@ mod tests {
         assert!(many.iter().all(|ticket| used.take(ticket)));
         assert!(!many.iter().any(|ticket| used.take(ticket)));
         assert!(used.take(&ticket("bob", 1, 1)), "another user's are their own");
-        assert!(used.0.lock().unwrap().values().all(|user| user.tickets.len() <= 64));
+        used.0.evict(|user| user.tickets.len() <= 64);
+        assert!(used.0.is_empty(), "no user has more than 64 tickets stored");
     }
 
     #[test]
@@ -90,6 +90,6 @@ mod tests {
         used.tidy(day + 20);
         assert!(!used.take(&ticket("ann", 2, 20)));
         used.tidy(day + 21);
-        assert!(used.0.lock().unwrap().is_empty());
+        assert!(used.0.is_empty());
     }
 }

@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering;
 use std::task::Poll;
 use std::time::Duration;
 
-use conversation::overload::{Overload, Work};
+use limits::overload::{Overload, Work};
 use tokio::time::Instant;
 
 use crate::shared::Shared;

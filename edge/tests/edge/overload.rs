@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::Poll;
 use std::time::{Duration, Instant};
 
-use conversation::overload::Work;
 use hearth_edge::Edge;
+use limits::overload::Work;
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 use wire::signal::Signal;

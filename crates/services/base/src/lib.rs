@@ -11,7 +11,6 @@
 //! | [`suspensions`] | the users whom no edge admits |
 //! | [`call`] | the requests that edges pass on to it |
 //! | [`server`] | accepts these, within the zone rule and fair bounds |
-//! | [`slots`] | counts open work for such bounds |
 //! | [`egress`] | its only way out over HTTP |
 //! | `worker` | runs its consumers outside the cores, shard by shard under a lease |
 
@@ -25,7 +24,6 @@ pub mod journal;
 mod owners;
 pub mod server;
 pub mod site;
-pub mod slots;
 pub mod suspensions;
 pub mod table;
 mod worker;

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
+use limits::{KeyedSemaphore, Permit};
 use mesh::{Channel, Receiver, Sender};
 use shard_client::calls::{self, Body, Chunks};
 use topology::{Serve, World};
@@ -17,13 +18,12 @@ use wire::{ErrorCode, NodeId, NodeRole, RegionId};
 
 use crate::call::{Call, Handler, Reply};
 use crate::site::Site;
-use crate::slots::{Permit, Slots};
 
 /// Open calls with a user: of a node, of a tenant, and of that user. Full: `overloaded`.
-const OPEN_MAX: [usize; 3] = [512, 256, 64];
+const OPEN_MAX: [u32; 3] = [512, 256, 64];
 /// Open calls of one operation without a user: of a node, and of a tenant. They count apart. So
 /// strangers cannot crowd out users, and neither can crowd out an edge's poll of suspensions.
-const OPERATION_OPEN_MAX: [usize; 2] = [128, 64];
+const OPERATION_OPEN_MAX: [u32; 2] = [128, 64];
 
 /// The body of a call uses it first, then the reply.
 type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
@@ -31,12 +31,12 @@ type SharedChannel = Arc<tokio::sync::Mutex<(Sender, Receiver)>>;
 struct Server {
     site: Site,
     handlers: HashMap<&'static str, Arc<dyn Handler>>,
-    open: Slots,
+    open: KeyedSemaphore<String>,
 }
 
 /// Answers calls until the site's tasks stop.
 pub fn start(site: &Site, handlers: HashMap<&'static str, Arc<dyn Handler>>) {
-    let server = Arc::new(Server { site: site.clone(), handlers, open: Slots::default() });
+    let server = Arc::new(Server { site: site.clone(), handlers, open: KeyedSemaphore::default() });
     site.tasks.spawn_until_stop("calls", async move {
         while let Some(channel) = server.site.mesh.accept_call().await {
             server.site.tasks.spawn_until_stop("call", server.clone().serve(channel));
@@ -85,9 +85,10 @@ impl Server {
     }
 }
 
-fn admit(open: &Slots, head: &CallHead) -> Result<Vec<Permit>, Refusal> {
+fn admit(open: &KeyedSemaphore<String>, head: &CallHead) -> Result<Vec<Permit<String>>, Refusal> {
     let CallHead { tenant, service, operation, .. } = head;
-    let take = |(key, max)| open.take(key, max);
+    let overloaded = || Refusal::new(ErrorCode::Overloaded, "too many requests at once");
+    let take = |(key, max)| open.try_acquire(key, max).ok_or_else(overloaded);
     let Some(caller) = &head.caller else {
         let keys = [format!("{service}/{operation}"), format!("{service}/{operation}/{tenant}")];
         return keys.into_iter().zip(OPERATION_OPEN_MAX).map(take).collect();
@@ -167,7 +168,7 @@ mod tests {
 
     #[test]
     fn strangers_leave_room_for_users_and_both_for_the_poll_of_suspensions() {
-        let open = Slots::default();
+        let open = KeyedSemaphore::default();
         let head = |operation, tenant: usize| {
             CallHead::new("any", operation, TenantId::new(format!("t{tenant}")).unwrap())
         };

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Mutex, PoisonError};
 
-use service::slots::Slots;
+use limits::KeyedSemaphore;
 use service::{Site, Table};
 use tokio::sync::{OnceCell, Semaphore};
 use wire::command::Refusal;
@@ -37,7 +37,7 @@ pub(crate) struct Lane {
     /// Running or waiting.
     pub(crate) queued: Mutex<HashSet<MediaId>>,
     /// By the holder of the ticket.
-    pub(crate) transfers: Slots,
+    pub(crate) transfers: KeyedSemaphore<String>,
     pub(crate) allowances: Mutex<Allowances>,
 }
 
@@ -46,7 +46,7 @@ impl Default for Lane {
         Self {
             running: Semaphore::new(CHECKS_PER_TENANT),
             queued: Mutex::default(),
-            transfers: Slots::default(),
+            transfers: KeyedSemaphore::default(),
             allowances: Mutex::default(),
         }
     }

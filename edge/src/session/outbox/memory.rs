@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
-use conversation::overload::Work;
+use limits::overload::Work;
 use wire::command::Actor;
 
 use super::Queued;

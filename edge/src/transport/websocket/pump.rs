@@ -19,7 +19,9 @@ use crate::session::outbox::{Close, Outgoing};
 use crate::session::requests::{self, Handled};
 use crate::session::state::Session;
 use crate::shared::Shared;
-use crate::transport::turns::LARGE_BYTES;
+
+/// Smaller frames cost less than their system call, and are exempt from the byte-rate limit.
+const LARGE_BYTES: usize = 4 * 1024;
 
 /// Frames handled before others get their turn.
 const FRAMES_PER_TURN: usize = 64;
@@ -70,8 +72,9 @@ fn turn(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Slee
         return None;
     }
     let pace = shared.rates.turn_bytes_per_second(&session.actor.tenant);
-    let begins = shared.turns.reserve(&session.actor, bytes, pace)?;
-    Some(Box::pin(tokio::time::sleep_until(begins)))
+    let user = (session.actor.tenant.clone(), session.actor.user.clone());
+    let begins = shared.turns.reserve(user, bytes, pace, tokio::time::Instant::now().into_std())?;
+    Some(Box::pin(tokio::time::sleep_until(begins.into())))
 }
 
 struct Pump<'a, S> {

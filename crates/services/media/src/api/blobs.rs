@@ -3,8 +3,8 @@
 use std::sync::Arc;
 
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
+use limits::Permit;
 use object_store::{GetOptions, GetRange, ObjectStoreExt as _};
-use service::slots::Permit;
 use service::{Body, Call, Reply};
 use tasks::clock::unix_ms;
 use wire::ErrorCode;
@@ -20,7 +20,7 @@ use crate::ticket::{Action, Ticket, Variant};
 
 /// Of one user at one node. Full: `overloaded`. A client decides how long a transfer lasts, so one
 /// user must not get all of the tenant's calls.
-const TRANSFERS_MAX: usize = 24;
+const TRANSFERS_MAX: u32 = 24;
 
 pub(super) async fn put(shared: &Arc<Shared>, call: Call) -> Result<Reply, Refusal> {
     let (file, record, ticket) = admit(shared, &call.head).await?;
@@ -89,8 +89,9 @@ async fn admit(shared: &Arc<Shared>, head: &CallHead) -> Result<(File, Record, T
     Ok((file, record, ticket))
 }
 
-fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit, Refusal> {
-    file.lane.transfers.take(ticket.holder.to_string(), TRANSFERS_MAX)
+fn begin_transfer(file: &File, ticket: Ticket) -> Result<Permit<String>, Refusal> {
+    let permit = file.lane.transfers.try_acquire(ticket.holder.to_string(), TRANSFERS_MAX);
+    permit.ok_or_else(|| Refusal::new(ErrorCode::Overloaded, "too many requests at once"))
 }
 
 fn invalid() -> Refusal {

@@ -1,0 +1,24 @@
+//! Building blocks for bounding load and sharing it fairly. They never wait and never read a clock:
+//! callers pass in the time and decide how to reject.
+//!
+//! | item | purpose |
+//! |---|---|
+//! | [`KeyedSemaphore`] | limits concurrent use per key |
+//! | [`ByteRateLimiter`] | delays work to a byte rate per key |
+//! | [`ExpiringMap`] | bounded per-key state that is swept periodically |
+//! | [`fair_queue`] | deficit round robin over tenants and their users |
+//! | [`overload`] | selects the kinds of work to shed from the measured queueing delay |
+//!
+//! For request rates, use the token buckets of the `governor` crate.
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod byte_rate;
+mod expiring_map;
+pub mod fair_queue;
+pub mod overload;
+mod semaphore;
+
+pub use byte_rate::ByteRateLimiter;
+pub use expiring_map::ExpiringMap;
+pub use semaphore::{KeyedSemaphore, Permit};

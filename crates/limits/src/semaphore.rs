@@ -1,0 +1,89 @@
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+/// Limits how many permits each key holds at once. It only stores keys that hold a permit.
+pub struct KeyedSemaphore<K>(Arc<Mutex<HashMap<K, u32>>>);
+
+/// A permit of a [`KeyedSemaphore`], released on drop.
+pub struct Permit<K: Hash + Eq> {
+    semaphore: KeyedSemaphore<K>,
+    key: Option<K>,
+}
+
+impl<K> Default for KeyedSemaphore<K> {
+    fn default() -> Self {
+        Self(Arc::default())
+    }
+}
+
+impl<K: Hash + Eq + Clone> KeyedSemaphore<K> {
+    /// Acquires a permit if `key` holds fewer than `max`.
+    pub fn try_acquire(&self, key: K, max: u32) -> Option<Permit<K>> {
+        let mut counts = self.lock();
+        let count = counts.get(&key).copied().unwrap_or(0);
+        if count >= max {
+            return None;
+        }
+        counts.insert(key.clone(), count + 1);
+        drop(counts);
+        Some(Permit { semaphore: Self(self.0.clone()), key: Some(key) })
+    }
+}
+
+impl<K: Hash + Eq> KeyedSemaphore<K> {
+    /// Returns whether a permit is available for `key`, without acquiring it.
+    pub fn is_available(&self, key: &K, max: u32) -> bool {
+        self.lock().get(key).is_none_or(|count| *count < max)
+    }
+
+    /// Releases a permit that was [forgotten](Permit::forget).
+    pub fn release(&self, key: &K) {
+        let mut counts = self.lock();
+        if let Some(count) = counts.get_mut(key) {
+            *count -= 1;
+            if *count == 0 {
+                counts.remove(key);
+            }
+        }
+    }
+
+    fn lock(&self) -> MutexGuard<'_, HashMap<K, u32>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl<K: Hash + Eq> Permit<K> {
+    /// Keeps the permit acquired until [`KeyedSemaphore::release`]. This saves memory for long-lived
+    /// holders that can reconstruct the key.
+    pub fn forget(mut self) {
+        self.key = None;
+    }
+}
+
+impl<K: Hash + Eq> Drop for Permit<K> {
+    fn drop(&mut self) {
+        if let Some(key) = self.key.take() {
+            self.semaphore.release(&key);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn permits_are_limited_per_key_and_released() {
+        let semaphore = KeyedSemaphore::default();
+        let permit = semaphore.try_acquire("ann", 2).unwrap();
+        semaphore.try_acquire("ann", 2).unwrap().forget();
+        assert!(semaphore.try_acquire("ann", 2).is_none() && !semaphore.is_available(&"ann", 2));
+        assert!(semaphore.try_acquire("bob", 2).is_some());
+        drop(permit);
+        assert!(semaphore.is_available(&"ann", 2));
+        semaphore.release(&"ann");
+        assert!(semaphore.try_acquire("ann", 0).is_none());
+        assert!(semaphore.lock().is_empty());
+    }
+}
