@@ -56,7 +56,7 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     match options.what {
         What::Ca(options) => ca::run(&options),
         What::Keys(options) => keys::run(&options),
-        What::Schema(options) => tasks::wait_for(schema::run(options)),
+        What::Schema(options) => runtime::wait_for(schema::run(options)),
         What::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }
 }
