@@ -73,6 +73,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("export", OF_A_SERVICE),
     ("client", &["conversation", "net", "wire"]),
     ("test-cluster", &[]),
+    ("tidy", &[]),
     ("fuzz", EVERYONE),
     ("hearth", EVERYONE),
     ("sim", EVERYONE),

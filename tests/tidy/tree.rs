@@ -23,7 +23,7 @@ pub(super) struct Dep {
 
 /// The root of the workspace.
 pub(super) fn root() -> &'static Path {
-    Path::new(env!("CARGO_MANIFEST_DIR")).parent().expect("the stories lie in a folder of the root")
+    Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2).expect("this package is in tests/tidy")
 }
 
 /// The text of a file of the tree. None when there is no such file, or when it is not text.

@@ -2,7 +2,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::Value;
 
-use crate::tidy::tree::read;
+use crate::tree::read;
 
 pub(super) const OPENAPI: &str = "docs/reference/openapi.yaml";
 pub(super) const ASYNCAPI: &str = "docs/reference/asyncapi.yaml";

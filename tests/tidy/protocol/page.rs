@@ -2,8 +2,8 @@ use serde_json::{Deserializer, Value};
 
 use super::described::Descriptions;
 use super::types;
-use crate::tidy::finding::{Finding, none};
-use crate::tidy::tree::read;
+use crate::finding::{Finding, none};
+use crate::tree::read;
 
 const PAGE: &str = "docs/reference/protocol.md";
 

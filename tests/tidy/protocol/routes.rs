@@ -2,7 +2,7 @@ use std::collections::BTreeMap;
 
 use syn::visit::{self, Visit};
 
-use crate::tidy::tree::{files, read};
+use crate::tree::{files, read};
 
 /// Whose routers face the outside: the edge's, and the admin endpoint that every node has.
 const ROUTERS: &[&str] = &["edge/src/", "crates/node/src/"];

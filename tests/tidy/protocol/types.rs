@@ -3,7 +3,7 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use syn::visit::{self, Visit};
 
-use crate::tidy::tree::read;
+use crate::tree::read;
 
 const EVENT: &str = "crates/wire/src/client/event.rs";
 const GROUP: &str = "crates/wire/src/client/group.rs";
