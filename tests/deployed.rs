@@ -1,7 +1,7 @@
 //! The program as operators run it: a process a node, over a real Cassandra cluster. And the store
 //! over that cluster.
 //!
-//! All tests share one cluster and take turns on it. `HEARTH_CLUSTER=1` switches them on.
+//! All tests share one cluster and take turns on it. `tests/soak cassandra` runs them.
 
 #![allow(clippy::unwrap_used)]
 

@@ -49,6 +49,7 @@ fn refusal(dir: &Path, verb: &str, store: &str) -> String {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
     let Some((cluster, _turn)) = Servers::whole().await else { return };
     let (Some(access), Some(plain)) = (&cluster.access, cluster.nodes[0].plain()) else {
@@ -106,6 +107,7 @@ async fn each_mistake_about_the_store_is_answered_with_the_field_to_change() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn another_password_of_the_store_is_taken_while_cores_run() {
     let Some(deployment) = Deployment::whole().await else { return };
     let (Some(access), true) = (&deployment.cluster.access, deployment.cluster.nodes[0].is_ours())

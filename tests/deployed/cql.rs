@@ -229,6 +229,7 @@ fn node(region: u16) -> NodeId {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn the_store_over_cql_keeps_the_contract() {
     story(|cluster| async {
         let world = World::new(cluster).await;
@@ -238,6 +239,7 @@ fn the_store_over_cql_keeps_the_contract() {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn of_two_claimers_who_race_one_wins_and_both_know_it() {
     story(|cluster| async {
         let world = World::new(cluster).await;
@@ -263,6 +265,7 @@ fn of_two_claimers_who_race_one_wins_and_both_know_it() {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn a_late_write_with_a_lower_stamp_changes_nothing() {
     story(|cluster| async {
         let world = World::new(cluster).await;
@@ -308,6 +311,7 @@ fn a_late_write_with_a_lower_stamp_changes_nothing() {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn with_one_datacenter_paused_multi_region_goes_on_and_its_own_region_class_says_that_it_cannot() {
     story(|cluster| async move {
         let world = World::new(Arc::clone(&cluster)).await;
@@ -400,6 +404,7 @@ impl Drop for Paused<'_> {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn the_schema_is_applied_once_and_a_wrong_replication_is_found_with_its_cure() {
     story(|cluster| async {
         let world = World::new(cluster).await;
@@ -444,6 +449,7 @@ fn the_schema_is_applied_once_and_a_wrong_replication_is_found_with_its_cure() {
 }
 
 #[test]
+#[ignore = "ci: cassandra"]
 fn a_zone_without_its_schema_cannot_be_opened_and_says_so() {
     story(|cluster| async move {
         let connection =

@@ -93,6 +93,7 @@ fn run(program: &str, args: &[&str]) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn a_full_disk_of_a_server_stops_what_needs_it_and_nothing_else_until_there_is_room() {
     let Some(deployment) = Deployment::whole().await else { return };
     let server = &deployment.cluster.nodes[0];

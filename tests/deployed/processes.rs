@@ -16,9 +16,6 @@ use wire::version::Feature;
 
 use crate::losses::Survivors;
 
-/// A fault lasts until each group has so many more messages, sent and acknowledged under it. That
-/// takes longer than a lease holds.
-const ACKED_UNDER_A_FAULT: usize = 70;
 /// By then a region has followed what it missed, also on a busy machine.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(180);
 
@@ -67,17 +64,19 @@ async fn until_all_acked(load: &Load, since: Instant) {
     }
 }
 
-/// Until the fault has lasted for [`ACKED_UNDER_A_FAULT`] messages in every group.
+/// Waits until every group has had enough messages acknowledged during the fault to outlast a lease.
 async fn until_acked_under_it(load: &Load, since: Instant) {
+    let messages = if Pace::is_saturating() { 150 } else { 70 };
     for room in &load.rooms {
         eventually("messages acknowledged under the fault", || async {
-            (load.acked_since(room.home, since) >= ACKED_UNDER_A_FAULT).then_some(())
+            (load.acked_since(room.home, since) >= messages).then_some(())
         })
         .await;
     }
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn the_owner_of_a_shard_is_killed() {
     let Some(deployment) = Deployment::whole().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -95,6 +94,7 @@ async fn the_owner_of_a_shard_is_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn all_cores_of_a_region_are_killed() {
     let Some(deployment) = Deployment::whole().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -119,6 +119,7 @@ async fn all_cores_of_a_region_are_killed() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn a_region_is_killed_with_its_datacenter_and_every_node_that_lives_says_so() {
     let Some(deployment) = with_servers_of_ours().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -138,6 +139,7 @@ async fn a_region_is_killed_with_its_datacenter_and_every_node_that_lives_says_s
 
 /// Single-region durability: only what the lost home alone had is missing. It comes back, marked.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_comes_back() {
     let Some(deployment) = with_servers_of_ours().await else { return };
     let load =
@@ -230,6 +232,7 @@ async fn a_killed_region_is_failed_over_by_an_operator_and_what_it_alone_had_com
 /// Single-region durability: a move waits until every region has it, so none begins while one is
 /// lost.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region_is_lost() {
     let Some(deployment) = with_servers_of_ours().await else { return };
     let load =
@@ -278,6 +281,7 @@ async fn a_single_region_conversation_moves_and_stays_where_it_is_while_a_region
 
 /// `fence = "lease"`: owners of multi-region shards acknowledge without a read of the fence.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
     let Some(deployment) = Deployment::whole().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -321,6 +325,7 @@ async fn owners_that_acknowledge_by_timed_leases_are_killed_and_paused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn an_owner_that_was_paused_wakes_as_a_zombie_and_acknowledges_nothing() {
     let Some(deployment) = Deployment::whole().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -341,6 +346,7 @@ async fn an_owner_that_was_paused_wakes_as_a_zombie_and_acknowledges_nothing() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn a_server_of_the_store_stands_still() {
     let Some(deployment) = with_servers_of_ours().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -383,16 +389,19 @@ async fn cut_between_two_regions(network: Network) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn the_mesh_is_cut_between_two_regions_and_the_store_is_not() {
     cut_between_two_regions(Network::Mesh).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn the_store_is_cut_between_two_regions_and_the_mesh_is_not() {
     cut_between_two_regions(Network::Store).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn a_region_is_cut_off_and_comes_back() {
     let Some(deployment) = Deployment::whole().await else { return };
     if !deployment.hosts.are_apart() {
@@ -412,6 +421,7 @@ async fn a_region_is_cut_off_and_comes_back() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn everything_is_killed_at_once_and_starts_again() {
     let Some(deployment) = Deployment::whole().await else { return };
     let load = Load::start(&deployment, Pace::default()).await;
@@ -434,6 +444,7 @@ async fn everything_is_killed_at_once_and_starts_again() {
 
 /// The nodes of before lack every feature; each restart upgrades one.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: cassandra"]
 async fn all_nodes_are_upgraded_in_order_one_by_one() {
     let Some(deployment) = Deployment::whole().await else { return };
     for node in &deployment.nodes {
@@ -473,11 +484,12 @@ async fn all_nodes_are_upgraded_in_order_one_by_one() {
     load.end().await.must_be_clean();
 }
 
-/// A taste of `cargo run -p hearth-stories --bin soak`: a fresh seed every time.
+/// A taste of `cargo run -p hearth-stories --bin soak`.
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn faults_drawn_from_a_seed_lose_nothing() {
     let Some(deployment) = Deployment::whole().await else { return };
-    let seed: u64 = rand::random();
+    let seed = hearth_stories::seed();
     println!("seed {seed}: cargo run -p hearth-stories --bin soak -- --seed {seed}");
     let (done, outcome) = soak::run(&deployment, seed, Until::Faults(8)).await;
     println!("{done}");

@@ -69,6 +69,7 @@ async fn leases(worker: &Node) -> BTreeSet<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: cassandra"]
 async fn two_workers_share_the_shards_and_one_goes_on_when_the_other_is_killed() {
     let Some(deployment) = Deployment::whole().await else { return };
     let workers = deployment.workers(2, "[moderation]\n");

@@ -165,6 +165,7 @@ async fn a_file_gets_the_chats_of_one_zone_in_order_across_moves_and_kills() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: kafka-nats"]
 async fn kafka_and_nats_lose_nothing_when_either_side_is_killed() {
     let dir = tempfile::tempdir().unwrap();
     let dir = dir.path();

@@ -41,6 +41,7 @@ fn is_indexed_in(mesh: &Mesh, region: &str, word: &str) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: opensearch"]
 async fn both_engines_give_the_same_answers_and_a_lost_index_comes_back() {
     let Some(server) = OpenSearch::start().await else { return };
     let url = &server.url;

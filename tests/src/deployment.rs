@@ -98,7 +98,7 @@ impl Drop for Whole {
 
 impl Deployment {
     /// The deployment of this program, with every node alive, every way open and every shard at
-    /// home, for one story at a time. None, with the reason on stderr, when it is not wanted or
+    /// home, for one story at a time. None, with the reason on stderr, when
     /// this machine cannot run one.
     pub async fn whole() -> Option<Whole> {
         static SHARED: Mutex<Shared> = Mutex::const_new(Shared { deployment: None, failed: 0 });

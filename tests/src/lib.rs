@@ -11,6 +11,7 @@
     reason = "this crate is tests through and through"
 )]
 
+mod chat_logs;
 pub mod cut;
 pub mod deployment;
 pub mod events;
@@ -24,8 +25,11 @@ pub mod soak;
 pub mod socket;
 pub mod terminal;
 
-use std::path::PathBuf;
+use std::path::Path;
+use std::process::Command;
 use std::time::{Duration, Instant};
+
+pub use chat_logs::ChatLogs;
 
 /// A story waits at most this long for anything. No story asserts a time: this only ends a hang.
 pub const HANG_TIMEOUT: Duration = Duration::from_secs(60);
@@ -57,22 +61,22 @@ where
     }
 }
 
-/// The ubuntu-irc logs: in `HEARTH_IRC_LOGS`, or beside the tree. Where they are missing a story
-/// says that it is skipped; in CI that is a failure.
+/// The seed for randomized tests: `HEARTH_SEED`, or 1.
 #[must_use]
-pub fn irc_logs() -> Option<Vec<PathBuf>> {
-    let beside = PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../../shared/data/ubuntu-irc");
-    let dir = std::env::var_os("HEARTH_IRC_LOGS").map_or(beside, PathBuf::from);
-    let mut logs: Vec<_> = std::fs::read_dir(&dir)
-        .map(|entries| entries.flatten().map(|entry| entry.path()).collect())
-        .unwrap_or_default();
-    logs.retain(|path: &PathBuf| path.to_string_lossy().ends_with(".raw.txt"));
-    logs.sort();
-    if logs.is_empty() {
-        test_cluster::skip(
-            "the ubuntu-irc logs are not there: set HEARTH_IRC_LOGS to their folder",
-        );
-        return None;
+pub fn seed() -> u64 {
+    let seed = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().expect("a number"));
+    println!("HEARTH_SEED={seed}");
+    seed
+}
+
+/// Whether node is installed and `tests/all` has installed the npm packages and built the
+/// TypeScript SDK. Reports a skipped test if not.
+#[must_use]
+pub fn has_node() -> bool {
+    let sdk = Path::new(env!("CARGO_MANIFEST_DIR")).join("../node_modules/@hearth/client/dist");
+    let is_ready = sdk.exists() && Command::new("node").arg("--version").output().is_ok();
+    if !is_ready {
+        test_cluster::skip("tests that need node and `npm ci && npm run build`");
     }
-    Some(logs)
+    is_ready
 }

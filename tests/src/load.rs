@@ -85,10 +85,19 @@ pub struct Pace {
 }
 
 impl Default for Pace {
-    /// About 27 messages a second. At 75, three servers of the store fill two cores: one that
-    /// starts again takes a minute, and a region that returns hardly catches up.
+    /// About 27 messages a second, or 75 if [`Pace::is_saturating`].
     fn default() -> Self {
-        Self { writers: 1, pause: Duration::from_millis(300), durability: Durability::MultiRegion }
+        let pause = Duration::from_millis(if Self::is_saturating() { 100 } else { 300 });
+        Self { writers: 1, pause, durability: Durability::MultiRegion }
+    }
+}
+
+impl Pace {
+    /// Whether `HEARTH_SATURATE=1` selects a rate at which three Cassandra servers saturate two
+    /// cores. At that rate a returning region catches up very slowly, which is a known defect.
+    #[must_use]
+    pub fn is_saturating() -> bool {
+        std::env::var("HEARTH_SATURATE").is_ok_and(|value| value == "1")
     }
 }
 

@@ -24,22 +24,20 @@ impl Receivers {
     /// None when this machine lacks node, or one of the programs that the caller `needs`.
     #[must_use]
     pub fn start(needs: &[&str]) -> Option<Self> {
+        if !crate::has_node() {
+            return None;
+        }
         let path = std::env::var_os("PATH").unwrap_or_default();
-        for program in ["node", "npm", "openssl"].iter().chain(needs) {
+        for program in ["openssl"].iter().chain(needs) {
             if !std::env::split_paths(&path).any(|dir| dir.join(program).exists()) {
                 test_cluster::skip(&format!("stories of push need `{program}`"));
                 return None;
             }
         }
-        let modules = fetch("package.json", "npm install --prefix . --no-audit --ignore-scripts");
         let dir = tempfile::tempdir().unwrap();
         let mut this =
             Self { programs: Vec::new(), dir, ready: Value::Null, received: Arc::default() };
-        this.ready = this.spawn(
-            Command::new("node")
-                .arg(source("main.cjs"))
-                .env("NODE_PATH", modules.join("node_modules")),
-        );
+        this.ready = this.spawn(Command::new("node").arg(source("main.cjs")));
         Some(this)
     }
 

@@ -1,6 +1,6 @@
 //! Attackers beside honest users, on the program as it is shipped. None of the honest is refused,
 //! nothing of theirs is lost, and memory comes back. How much slower their messages are, each
-//! attack prints: see `docs/testing.md`.
+//! attack prints: see `docs/benchmarks.md`.
 //!
 //! Attacks are bounded, so that two cores which also run the attackers are not simply full: each
 //! says at its head what it sends. They come over loopback alone, where any of 127.0.0.0/8 is an

@@ -6,7 +6,7 @@ use std::process::Output;
 
 use hearth_stories::mesh::Mesh;
 use hearth_stories::replay::Replay;
-use hearth_stories::{http, irc_logs};
+use hearth_stories::{ChatLogs, http};
 use serde_json::Value;
 
 use crate::text;
@@ -61,7 +61,7 @@ pub(crate) async fn check_replay(mesh: &Mesh, logs: &[PathBuf], output: &Output)
 
 #[tokio::test(flavor = "multi_thread")]
 async fn kill_9_in_the_middle_of_a_replay_loses_nothing() {
-    let Some(logs) = irc_logs() else { return };
+    let logs = ChatLogs::load();
     let logs = &logs[..3];
     let mut mesh = Mesh::up();
     let mut replay = Replay::start(&mesh, logs);

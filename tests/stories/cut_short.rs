@@ -42,10 +42,7 @@ fn cuts(total: u64, ordinarily: usize) -> BTreeSet<u64> {
         let [from, to] = [from, to].map(|bound| bound.parse().ok());
         return (from.unwrap_or(1)..to.unwrap_or(total + 1).min(total + 1)).collect();
     }
-    let given = std::env::var("HEARTH_SEED").ok().and_then(|seed| seed.parse().ok());
-    let seed = given.unwrap_or_else(|| u64::from(std::process::id()));
-    println!("HEARTH_SEED={seed}");
-    let mut random = StdRng::seed_from_u64(seed);
+    let mut random = StdRng::seed_from_u64(hearth_stories::seed());
     (0..ordinarily).map(|_| random.random_range(1..=total)).collect()
 }
 

@@ -62,6 +62,7 @@ fn is_private(dir: &Path) -> bool {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
 async fn a_full_disk_refuses_at_once_and_says_so_everywhere_until_there_is_room() {
     // 5 % of it is the reserve: 12 MiB.
     let Some((disk, dir)) = Small::mount(240) else { return };
@@ -199,6 +200,7 @@ fn run(program: &str, args: &[&str]) -> Option<String> {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
 async fn a_disk_that_becomes_read_only_stops_one_copy_which_is_back_when_the_disk_is_mended() {
     let dir = tempfile::tempdir().unwrap();
     let region = "eu-west";

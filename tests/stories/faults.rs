@@ -7,7 +7,7 @@ use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::replay::Replay;
 use hearth_stories::socket::Socket;
-use hearth_stories::{eventually, irc_logs};
+use hearth_stories::{ChatLogs, eventually};
 use serde_json::{Value, json};
 
 use crate::group;
@@ -223,10 +223,9 @@ async fn one_link_of_three_is_cut_and_everything_goes_round() {
     assert_eq!(first, last, "no takeover");
 }
 
-/// The promise of the whole: real people's talk, all of it, while a region dies and comes back.
 #[tokio::test(flavor = "multi_thread")]
-async fn nine_real_logs_survive_the_loss_and_the_return_of_a_region() {
-    let Some(logs) = irc_logs() else { return };
+async fn nine_chat_logs_survive_the_loss_and_the_return_of_a_region() {
+    let logs = ChatLogs::load();
     let mesh = Mesh::for_load("three-regions");
     let regions = mesh.regions();
     let mut replay = Replay::start(&mesh, &logs);

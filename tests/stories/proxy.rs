@@ -75,6 +75,7 @@ impl Nginx {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: nginx"]
 async fn events_come_at_once_through_a_proxy_and_go_on_after_a_break() {
     let mesh = Mesh::up_with(&["--world", "one-region"]);
     let edge = mesh.edge(&mesh.regions()[0]);

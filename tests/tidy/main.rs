@@ -18,6 +18,8 @@ mod dependencies;
 mod shape;
 /// Text that no file may contain.
 mod text;
+/// Every ignored test belongs to a suite of `.ci/run` or `tests/soak`.
+mod tiers;
 /// Retired words, each with its cure.
 mod words;
 

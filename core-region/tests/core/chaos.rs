@@ -27,8 +27,8 @@ type Shared = Arc<Mutex<Checker>>;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn nothing_acknowledged_is_lost_doubled_or_reordered_when_owners_die_in_bad_weather() {
-    let seed: u64 = rand::random();
-    println!("seed {seed}");
+    let seed = std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap());
+    println!("HEARTH_SEED={seed}");
     let mut random = StdRng::seed_from_u64(seed);
     let mut site = Harness::empty(TWO_AT_HOME);
     site.add_all();

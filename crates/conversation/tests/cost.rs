@@ -30,13 +30,13 @@ use wire::{
 const INSTRUCTIONS: (f64, f64) = (110_000.0, 0.25);
 const ALLOCATIONS: (f64, f64) = (58.8, 0.05);
 
-const THIS_TEST: &str = "a_message_costs_no_more_instructions_and_allocations_than_it_did";
 /// Set in the process that valgrind counts: how many frames it commits.
 const FRAMES_VARIABLE: &str = "HEARTH_COST_FRAMES";
 const FRAMES: u64 = 50;
 const MESSAGES_PER_FRAME: u64 = 16;
 
 #[test]
+#[ignore = "ci: valgrind"]
 fn a_message_costs_no_more_instructions_and_allocations_than_it_did() {
     if let Ok(frames) = std::env::var(FRAMES_VARIABLE) {
         return commit(frames.parse().unwrap());
@@ -61,7 +61,7 @@ fn a_message_costs_no_more_instructions_and_allocations_than_it_did() {
 fn counts(frames: u64) -> Option<[f64; 2]> {
     let count = |options: &[&str], label: &str| {
         let mut valgrind = Command::new("valgrind");
-        valgrind.args(options).arg(std::env::current_exe().unwrap()).args(["--exact", THIS_TEST]);
+        valgrind.args(options).arg(std::env::current_exe().unwrap()).arg("--ignored");
         let output = valgrind.env(FRAMES_VARIABLE, frames.to_string()).output().ok()?;
         let told = String::from_utf8_lossy(&output.stderr);
         assert!(output.status.success(), "{told}");

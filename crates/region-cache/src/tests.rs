@@ -41,6 +41,7 @@ async fn the_state_in_this_process_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "ci: redis"]
 async fn a_real_redis_keeps_the_contract_and_all_of_its_keys_end() {
     let Some(server) = Server::start() else { return };
     suite(&Redis::new(REGION, ZONE, at(&server)).unwrap()).await;
@@ -53,6 +54,7 @@ async fn a_real_redis_keeps_the_contract_and_all_of_its_keys_end() {
 }
 
 #[tokio::test]
+#[ignore = "ci: redis"]
 async fn a_redis_that_asks_for_certificate_user_and_password_keeps_the_contract() {
     let Some(server) = Server::start_locked() else { return };
     let access = server.access();
@@ -77,6 +79,7 @@ async fn a_redis_that_asks_for_certificate_user_and_password_keeps_the_contract(
 }
 
 #[tokio::test]
+#[ignore = "ci: redis"]
 async fn a_cluster_keeps_the_contract() {
     let Some(servers) = Server::start_cluster() else { return };
     // It finds the others by itself.
@@ -87,6 +90,7 @@ async fn a_cluster_keeps_the_contract() {
 }
 
 #[tokio::test]
+#[ignore = "ci: redis"]
 async fn what_belongs_to_a_zone_is_in_its_own_redis_only() {
     let (Some(eu), Some(us)) = (Server::start(), Server::start()) else { return };
     let servers = BTreeMap::from([(ZoneId(1), at(&eu)), (ZoneId(2), at(&us))]);
@@ -104,6 +108,7 @@ async fn what_belongs_to_a_zone_is_in_its_own_redis_only() {
 }
 
 #[tokio::test]
+#[ignore = "ci: redis"]
 async fn a_redis_that_was_killed_is_left_alone_and_used_again_when_it_is_back() {
     let Some(mut server) = Server::start() else { return };
     let state = Guarded::new(Redis::new(REGION, ZONE, at(&server)).unwrap(), "demo".to_owned());

@@ -13,7 +13,7 @@ import {
   SINGLE_REGION_GROUP,
 } from "./history.ts";
 
-const RUNS = { numRuns: 500 };
+const RUNS = { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) };
 const kinds = (...of: Kind[]) => fc.array(fc.constantFrom(...of), { maxLength: 24, size: "max" });
 const isMessage = (event: ClientEvent) => event.type === "message";
 

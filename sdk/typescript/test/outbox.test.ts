@@ -40,7 +40,7 @@ test("through any refusals and disconnects, each conversation is appended in ord
     expect([...appended].sort(byConversation)).toEqual(queued.sort(byConversation));
     expect(outbox.entries).toEqual([]);
   });
-  fc.assert(property, { numRuns: 500 });
+  fc.assert(property, { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) });
 });
 
 test("a retry waits as long as the edge says", () => {

@@ -1,21 +1,15 @@
 // Real IRC history, read from its end to its start. It also prints the figures of docs/performance.md.
 
-import { existsSync, readdirSync, readFileSync } from "node:fs";
+import { readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { expect, type Page, type Route } from "@playwright/test";
-import { ROOT } from "../support/mesh.ts";
 import { test } from "./support/stage.ts";
 import type { Tab } from "./support/tab.ts";
 
-const LOGS = process.env.HEARTH_IRC_LOGS ?? join(ROOT, "../shared/data/ubuntu-irc");
+const LOGS = process.env.HEARTH_IRC_LOGS;
 const MESSAGES = 5_000;
 /** So many that each stays within one user's burst. */
 const AUTHORS = 100;
-
-if (!existsSync(LOGS) && !process.env.HEARTH_CI) {
-  console.log("SKIPPED: no long history is scrolled: set HEARTH_IRC_LOGS to the ubuntu-irc logs");
-  test.skip();
-}
 
 test("5,000 messages scroll by without a jump", async ({ stage }) => {
   test.slow();
@@ -96,7 +90,10 @@ async function heapMb(page: Page): Promise<number> {
   return Math.round((await devtools.send("Runtime.getHeapUsage")).usedSize / 1e5) / 10;
 }
 
+/** The messages of the logs in `HEARTH_IRC_LOGS`, or generated lines of varying length. */
 function ircLines(): string[] {
+  if (!LOGS)
+    return Array.from({ length: MESSAGES }, (_, n) => `${n}${" some words".repeat((n * 7) % 13)}`);
   return readdirSync(LOGS)
     .filter((name) => name.endsWith(".raw.txt"))
     .flatMap((name) => readFileSync(join(LOGS, name), "utf8").split("\n"))

@@ -394,12 +394,10 @@ fn recipe() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("cassandra")
 }
 
-/// In the target folder.
+/// Where the jars and the servers' data are kept.
 fn cache() -> PathBuf {
-    let program = std::env::current_exe().expect("a program knows where it is");
-    // target/debug/deps/test or target/debug/program
-    let below = program.ancestors().find(|folder| folder.join("CACHEDIR.TAG").exists());
-    below.expect("cargo builds into a target folder").join("cassandra")
+    let root = Path::new(env!("CARGO_MANIFEST_DIR")).ancestors().nth(2);
+    root.expect("this package is in tests/cluster").join("target/cassandra")
 }
 
 fn configure(home: &Path, datacenter: &str, values: &[(&str, &str)]) {

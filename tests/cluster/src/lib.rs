@@ -24,6 +24,7 @@
 
 use std::collections::BTreeSet;
 use std::env;
+use std::fs::File;
 use std::io::Write as _;
 use std::sync::{Mutex, PoisonError};
 
@@ -41,20 +42,6 @@ pub use hosts::{Hosts, Network};
 pub use reaper::Reaper;
 pub use redis::Redis;
 
-/// Switches the tests on a real cluster on: `1`. They take minutes and JDK 17, so `cargo test
-/// --workspace` leaves them out. `HEARTH_CQL`, which names a running cluster, switches them on too.
-pub const SWITCH: &str = "HEARTH_CLUSTER";
-
-/// Whether the tests on a real cluster are wanted. If not, says how to run them.
-#[must_use]
-pub fn is_wanted() -> bool {
-    let wanted = env::var_os("HEARTH_CQL").is_some() || env::var(SWITCH).is_ok_and(|it| it == "1");
-    if !wanted {
-        skip("tests on a real Cassandra cluster: set HEARTH_CLUSTER=1, or run `tests/all`");
-    }
-    wanted
-}
-
 /// Says, once, why something is not tested here. In CI, where nothing may be skipped, it fails
 /// instead.
 ///
@@ -66,5 +53,10 @@ pub fn skip(why: &str) {
     if TOLD.lock().unwrap_or_else(PoisonError::into_inner).insert(why.to_owned()) {
         // Not `eprintln!`, which the test harness swallows when the test passes.
         _ = writeln!(std::io::stderr(), "SKIPPED: {why}");
+        // nextest hides stderr too, so the test scripts collect the reasons in a file.
+        if let Some(log) = env::var_os("HEARTH_SKIP_LOG") {
+            let log = File::options().create(true).append(true).open(log);
+            _ = log.and_then(|mut log| log.write_all(format!("{why}\n").as_bytes()));
+        }
     }
 }

@@ -25,15 +25,20 @@ pub(crate) enum Runtime {
 }
 
 impl Runtime {
-    /// Deno and Bun come with `npm ci`. A missing Chromium is a skip.
-    pub(crate) fn installed() -> Vec<Self> {
+    /// Deno, Bun and a page in Chromium, each of which is skipped if it is not installed.
+    pub(crate) fn others() -> Vec<Self> {
+        let find = |program: &str| {
+            let path = on_path(program);
+            if path.is_none() {
+                test_cluster::skip(&format!("SDK conformance in {program}: it is not on the PATH"));
+            }
+            path
+        };
         let named = std::env::var_os("HEARTH_CHROMIUM").map(PathBuf::from);
-        let chromium = named.filter(|path| path.is_file()).or_else(|| on_path("chromium"));
-        if chromium.is_none() {
-            test_cluster::skip("conformance in a page needs chromium, or HEARTH_CHROMIUM");
-        }
+        let chromium = named.filter(|path| path.is_file()).or_else(|| find("chromium"));
         let page = chromium.map(|chromium| Self::Page { chromium });
-        [Self::Rust, Self::Node, Self::Deno, Self::Bun].into_iter().chain(page).collect()
+        let runtimes = [Self::Deno, Self::Bun].into_iter();
+        runtimes.filter(|runtime| find(runtime.name()).is_some()).chain(page).collect()
     }
 
     pub(crate) fn name(&self) -> &str {
@@ -50,9 +55,9 @@ impl Runtime {
     fn command(&self, scratch: &Path) -> Command {
         const SCRIPT: &str = "drivers/process.js";
         let mut command = Command::new(match self {
-            Self::Rust => env!("CARGO_BIN_EXE_conformance-driver").into(),
-            Self::Deno | Self::Bun => folder().join("../../node_modules/.bin").join(self.name()),
-            Self::Node | Self::Page { .. } | Self::Mutant(_) => "node".into(),
+            Self::Rust => env!("CARGO_BIN_EXE_conformance-driver"),
+            Self::Deno | Self::Bun => self.name(),
+            Self::Node | Self::Page { .. } | Self::Mutant(_) => "node",
         });
         match self {
             Self::Rust => command.arg(scratch),
@@ -123,16 +128,6 @@ impl Driver {
         let came = self.trace.expect(1, &json!({"event": event})).await;
         came.unwrap_or_else(|why| panic!("the driver {}: {why}", self.runtime.name()));
     }
-}
-
-/// Says a skip when it is not.
-pub(crate) fn sdk_is_built() -> bool {
-    let bundle = folder().join("../../node_modules/@hearth/client/dist/index.js");
-    let is_built = bundle.exists() && on_path("node").is_some();
-    if !is_built {
-        test_cluster::skip("conformance needs node, and `npm ci && npm run build`");
-    }
-    is_built
 }
 
 fn spawn(command: &mut Command, trace: Trace) -> Child {

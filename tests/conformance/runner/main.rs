@@ -18,7 +18,7 @@ use std::time::Instant;
 
 use futures_util::future::{join_all, try_join_all};
 use hearth_stories::mesh::{Mesh, load_world};
-use hearth_stories::{HANG_TIMEOUT, eventually};
+use hearth_stories::{HANG_TIMEOUT, eventually, has_node};
 use tokio::process::Command;
 
 use crate::driver::{Driver, Runtime};
@@ -50,14 +50,25 @@ fn folder() -> PathBuf {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_sdk_passes_every_scenario_and_every_mutant_is_caught() {
-    if !driver::sdk_is_built() {
+    play_all(vec![Runtime::Rust, Runtime::Node]).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+#[ignore = "soak: runtimes"]
+async fn the_typescript_sdk_passes_every_scenario_in_deno_bun_and_chromium() {
+    play_all(Runtime::others()).await;
+}
+
+/// Plays every scenario against `runtimes` and against the mutants that it must catch.
+async fn play_all(runtimes: Vec<Runtime>) {
+    if !has_node() {
         return;
     }
     let scratch = tempfile::tempdir().unwrap();
     let mut mesh = start_mesh(scratch.path());
     must(Command::new("node").arg(folder().join("mutate.js")).arg(scratch.path())).await;
     let start = |runtime| Driver::start(runtime, scratch.path());
-    let mut drivers = join_all(Runtime::installed().into_iter().map(start)).await;
+    let mut drivers = join_all(runtimes.into_iter().map(start)).await;
     for (name, scenario) in Scenario::chosen() {
         let began = Instant::now();
         for attempt in 1.. {
@@ -81,7 +92,7 @@ async fn every_sdk_passes_every_scenario_and_every_mutant_is_caught() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_examples_of_the_readme_run() {
-    if !driver::sdk_is_built() {
+    if !has_node() {
         return;
     }
     let mesh = Mesh::up_with(&["--world", "one-region"]);

@@ -72,9 +72,6 @@ pub(super) async fn the_example_of_each_sdk_answers(mesh: &Mesh) {
 
     // Tests run in their crate's folder.
     let sdk = Path::new("../sdk/typescript");
-    if !sdk.join("dist/index.js").exists() {
-        return test_cluster::skip("the TypeScript bot needs `npm ci && npm run build`");
-    }
     let (id, User { edge, token }) = bot(&admin).await;
     let mut node = Command::new("node");
     node.arg(sdk.join("examples/bot.js")).env("EDGE", edge).env("TOKEN", token);

@@ -1,9 +1,7 @@
 //! The far end of outgoing webhooks: `receiver.cjs`, in Node.
 
 use std::collections::HashSet;
-use std::path::{Path, PathBuf};
 use std::process::Stdio;
-use std::sync::LazyLock;
 
 use hearth_stories::{eventually, http};
 use serde_json::{Value, json};
@@ -14,21 +12,6 @@ use super::{User, text};
 
 /// In place of a status: the receiver drops the connection.
 pub(super) const DOWN: u16 = 0;
-
-const PACKAGES: [&str; 3] =
-    ["standardwebhooks@1.1.1", "@stablelib/base64@1.0.1", "fast-sha256@1.3.0"];
-
-/// The folder with the packages. They are fetched once.
-static MODULES: LazyLock<Option<PathBuf>> = LazyLock::new(|| {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../target/hooks");
-    std::fs::create_dir_all(&folder).unwrap();
-    let modules = folder.join("node_modules");
-    let mut npm = std::process::Command::new("npm");
-    npm.args(["install", "--ignore-scripts", "--no-audit", "--prefix", "."]).args(PACKAGES);
-    let is_there = modules.join(".package-lock.json").exists()
-        || npm.current_dir(folder).status().is_ok_and(|status| status.success());
-    is_there.then_some(modules)
-});
 
 pub(super) struct Receiver {
     pub(super) url: String,
@@ -45,12 +28,11 @@ pub(super) struct Subscriber {
 
 impl Receiver {
     pub(super) async fn start() -> Option<Self> {
-        let Some(modules) = &*MODULES else {
-            test_cluster::skip("webhooks need node, and npm to fetch standardwebhooks");
+        if !hearth_stories::has_node() {
             return None;
-        };
+        }
         let mut node = Command::new("node");
-        node.args(["--eval", include_str!("receiver.cjs")]).env("NODE_PATH", modules);
+        node.args(["--eval", include_str!("receiver.cjs")]).current_dir(env!("CARGO_MANIFEST_DIR"));
         let mut process = node.stdout(Stdio::piped()).kill_on_drop(true).spawn().unwrap();
         let port = BufReader::new(process.stdout.take().unwrap()).lines().next_line().await;
         let url = format!("http://127.0.0.1:{}", port.unwrap().expect("its port"));

@@ -7,6 +7,7 @@ use hearth_stories::mesh::Mesh;
 use super::*;
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: s3-clamd"]
 async fn a_bucket_serves_only_checked_files_of_its_own_zone() {
     let (Some(s3), Some(clamd)) = tokio::join!(Server::s3(&["pinned", "open"]), Server::clamd())
     else {

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 use super::user::{User, android, of_seq};
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: push"]
 async fn offline_devices_ring_once_and_a_read_on_the_laptop_clears_them() {
     let Some(mut far) = Receivers::start(&["firefox-esr", "java", "mvn", "python3"]) else {
         return;

@@ -19,7 +19,7 @@ pub type Turn = MutexGuard<'static, ()>;
 
 impl Servers {
     /// The cluster of this program, whole, for one test at a time. None, with the reason on stderr,
-    /// when it is not wanted or this machine cannot run one.
+    /// when this machine cannot run one.
     pub async fn whole() -> Option<(Arc<Cluster>, Turn)> {
         let turn = turn().await;
         let servers = Self::shared().await?;
@@ -34,10 +34,7 @@ impl Servers {
     /// The cluster of this program; the first test starts it.
     pub(super) async fn shared() -> Option<Self> {
         static SERVERS: OnceCell<Option<Servers>> = OnceCell::const_new();
-        let start = || async {
-            let start = || test_cluster::is_wanted().then(Self::start).flatten();
-            tokio::task::spawn_blocking(start).await.expect("it starts")
-        };
+        let start = || async { tokio::task::spawn_blocking(Self::start).await.expect("it starts") };
         SERVERS.get_or_init(start).await.clone()
     }
 

@@ -81,6 +81,7 @@ async fn flood(packet: Vec<u8>, nodes: Vec<(NodeId, SocketAddr)>) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "soak: attacks"]
 async fn honest_users_are_served_beside_nodes_that_nobody_lets_in() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();

@@ -55,6 +55,7 @@ async fn be_silent(from: [u8; 4], edge: SocketAddr) {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "soak: attacks"]
 async fn honest_users_are_served_beside_strangers() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();

@@ -110,6 +110,7 @@ impl Mallory {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+#[ignore = "soak: attacks"]
 async fn honest_users_are_served_beside_a_greedy_one() {
     let _alone = ALONE.lock().await;
     let (mesh, edge) = target();

@@ -18,6 +18,7 @@ use topology::World;
 use topology::world::Fence;
 
 #[test]
+#[ignore = "soak: mutants"]
 fn every_broken_step_is_noticed() {
     let mut unnoticed = Vec::new();
     for &mutant in Mutant::value_variants() {

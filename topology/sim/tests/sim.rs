@@ -2,8 +2,7 @@
 //! processes and in two threads; and what held goes on to hold. That a broken step of the protocol
 //! is noticed, `mutants.rs` shows.
 //!
-//! `HEARTH_SIM_MINUTES` says for how long fresh seeds are explored; without it for [`CI_MINUTES`]
-//! in CI (`HEARTH_CI`) and not at all elsewhere. `HEARTH_SEED` begins at a seed that was printed.
+//! `tests/soak simulator` explores fresh seeds for `HEARTH_SIM_MINUTES`, starting at `HEARTH_SEED`.
 
 #![allow(clippy::unwrap_used)]
 
@@ -78,8 +77,8 @@ const KEPT_MOVED: &[(u64, &str)] = &[
         "a request that came before a new owner knew its unfinished moves, of which there were none, waited for ever",
     ),
 ];
-/// Minutes for which CI explores fresh seeds.
-const CI_MINUTES: f64 = 0.5;
+/// How long fresh seeds are explored unless `HEARTH_SIM_MINUTES` is set.
+const DEFAULT_MINUTES: f64 = 1.0;
 /// Longer than any run.
 const LOG_KEPT: Duration = Duration::from_secs(14 * 24 * 60 * 60);
 /// Seeds with which a region is failed over and back.
@@ -247,13 +246,10 @@ fn drawn_seeds_hold_where_two_edges_share_a_feed_relay() {
 }
 
 #[test]
+#[ignore = "soak: simulator"]
 fn fresh_seeds_hold() {
-    let asked =
-        std::env::var("HEARTH_SIM_MINUTES").ok().map(|minutes| minutes.parse::<f64>().unwrap());
-    let Some(minutes) = asked.or_else(|| std::env::var_os("HEARTH_CI").map(|_| CI_MINUTES)) else {
-        println!("no fresh seeds are explored: set HEARTH_SIM_MINUTES");
-        return;
-    };
+    let minutes =
+        std::env::var("HEARTH_SIM_MINUTES").map_or(DEFAULT_MINUTES, |it| it.parse().unwrap());
     let clock = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
     let first =
         std::env::var("HEARTH_SEED").map_or(clock.as_secs() * 1_000, |seed| seed.parse().unwrap());

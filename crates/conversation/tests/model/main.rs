@@ -142,9 +142,7 @@ fn random_walks_through_larger_bounds_hold() {
 }
 
 fn seed() -> u64 {
-    use std::hash::{BuildHasher, RandomState};
-    let drawn = || RandomState::new().hash_one(0);
-    std::env::var("HEARTH_SEED").ok().map_or_else(drawn, |seed| seed.parse().unwrap())
+    std::env::var("HEARTH_SEED").map_or(1, |seed| seed.parse().unwrap())
 }
 
 #[test]

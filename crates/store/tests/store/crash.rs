@@ -63,7 +63,7 @@ fn from_env(name: &str, otherwise: u64) -> u64 {
 }
 
 fn seed() -> u64 {
-    let seed = from_env("HEARTH_SEED", u64::from(std::process::id()));
+    let seed = from_env("HEARTH_SEED", 1);
     println!("HEARTH_SEED={seed}");
     seed
 }

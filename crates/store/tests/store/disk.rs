@@ -93,6 +93,7 @@ async fn until(what: &str, mut is: impl FnMut() -> bool) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
 async fn a_disk_with_less_than_its_reserve_takes_nothing_new_until_there_is_room() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");
@@ -114,6 +115,7 @@ async fn a_disk_with_less_than_its_reserve_takes_nothing_new_until_there_is_room
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
 async fn a_copy_that_could_not_write_comes_back_by_itself_and_catches_up() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");
@@ -149,6 +151,7 @@ async fn a_copy_that_could_not_write_comes_back_by_itself_and_catches_up() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "ci: disks"]
 async fn a_full_disk_is_no_destroyed_database_when_the_store_is_opened() {
     let dir = tempfile::tempdir().unwrap();
     let two = dir.path().join("two");

@@ -23,7 +23,7 @@ test("any text yields harmless elements and links only", () => {
       if (type === "a") expect(props.href).toMatch(/^(https?|mailto):/);
     }
   });
-  fc.assert(harmless, { numRuns: 500 });
+  fc.assert(harmless, { numRuns: 500, seed: Number(process.env.HEARTH_SEED ?? 1) });
 }, 120_000);
 
 test("quotes nest 16 deep, and deeper ones stay text", () => {
