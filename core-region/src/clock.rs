@@ -1,5 +1,5 @@
 //! The clock of timed leases: it counts the time in which the machine is suspended (rule L8). Times
-//! shown to people are the wall clock's ([`node::clock`]).
+//! shown to people are the wall clock's ([`tasks::clock`]).
 
 use std::time::Duration;
 

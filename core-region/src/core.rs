@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use conversation::moving::order::{MoveAnswer, MoveOrder, MoveProgress, MoveRequest};
 use mesh::Mesh;
-use node::Tasks;
 use store::Store;
+use tasks::Tasks;
 use tokio::sync::watch;
 use topology::World;
 use topology::placement::FailedOver;

@@ -15,7 +15,7 @@ mod stream;
 use std::sync::Arc;
 
 use mesh::Mesh;
-use node::Tasks;
+use tasks::Tasks;
 use tokio::sync::watch;
 use topology::World;
 use tracing::Instrument;

@@ -57,8 +57,8 @@ use std::time::Duration;
 
 use conversation::shard::owner::Stopped;
 use mesh::WallClock;
-use node::Tasks;
 use store::Store;
+use tasks::Tasks;
 use tokio::sync::{mpsc, watch as tokio_watch};
 use topology::World;
 use wire::stream::StreamEnd;

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use mesh::{Membership, Mesh};
-use node::Tasks;
+use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use topology::World;
 use topology::placement::{self, FailedOver, Live, Owners};

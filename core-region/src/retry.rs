@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use node::{Backoff, retry};
 use store::StoreError;
+use tasks::{Backoff, retry};
 
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 

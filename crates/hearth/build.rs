@@ -7,7 +7,7 @@ use std::{env, fs, io};
 
 fn main() -> io::Result<()> {
     let out = PathBuf::from(env::var_os("OUT_DIR").expect("cargo names the folder"));
-    for (page, dist) in [("chat", "../../edge/web/dist"), ("console", "../node/console/dist")] {
+    for (page, dist) in [("chat", "../../edge/web/dist"), ("console", "../admin/console/dist")] {
         // The folder, because a new file must be noticed too.
         println!("cargo::rerun-if-changed={dist}");
         let is_built = Path::new(dist).join("index.html").exists();

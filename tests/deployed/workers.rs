@@ -23,7 +23,7 @@ impl Admin {
     fn of(deployment: &Deployment) -> Self {
         let issuer = DevIssuer::load(&deployment.dir().join("keys")).unwrap();
         let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new("ada").unwrap());
-        let (roles, now_ms) = (["tenant_admin".to_owned()], node::clock::unix_ms());
+        let (roles, now_ms) = (["tenant_admin".to_owned()], tasks::clock::unix_ms());
         let token = issuer.issue_with_roles(&tenant, &user, None, &roles, 3_600, now_ms);
         Self { edge: deployment.edges_from(1).remove(0), token }
     }

@@ -7,7 +7,8 @@ use super::tree::members;
 const ARROWS: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("conversation", &["wire"]),
-    ("topology", &["wire"]),
+    ("config", &[]),
+    ("topology", &["config", "wire"]),
     ("tasks", &[]),
     ("limits", &[]),
     ("net", &["wire"]),
@@ -17,7 +18,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("region-cache", &["tasks", "wire"]),
     ("auth", &["wire"]),
     ("static-files", &[]),
-    ("node", &["static-files", "net", "tasks", "topology", "wire"]),
+    ("admin", &["static-files", "net", "tasks", "topology", "wire"]),
     (
         "edge",
         &[
@@ -27,7 +28,6 @@ const ARROWS: &[(&str, &[&str])] = &[
             "limits",
             "mesh",
             "net",
-            "node",
             "region-cache",
             "tasks",
             "shard-client",
@@ -43,9 +43,9 @@ const ARROWS: &[(&str, &[&str])] = &[
             "limits",
             "mesh",
             "net",
-            "node",
             "shard-client",
             "store",
+            "tasks",
             "topology",
             "wire",
         ],
@@ -87,8 +87,10 @@ const OF_A_SERVICE: &[&str] =
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
     "static-files",
+    "admin",
     "auth",
     "client",
+    "config",
     "conversation",
     "core-region",
     "edge",
@@ -100,12 +102,12 @@ const EVERYONE: &[&str] = &[
     "mesh",
     "moderation",
     "net",
-    "node",
     "push",
     "region-cache",
     "search",
     "service",
     "store",
+    "tasks",
     "test-cluster",
     "topology",
     "wire",
@@ -128,9 +130,9 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("async-nats", &["export"]),
     ("hashring", &["topology"]),
     ("jsonwebtoken", &["auth"]),
-    // `node` for the admin endpoint of every process; `hearth` for the loopback port by which its
+    // `admin` for the admin endpoint of every process; `hearth` for the loopback port by which its
     // own commands steer a mesh that runs on one machine.
-    ("axum", &["edge", "node", "hearth"]),
+    ("axum", &["edge", "admin", "hearth"]),
     // The two ends of the WebSocket; a watcher and a load generator that share nothing with either.
     ("tokio-tungstenite", &["edge", "client", "sim", "hearth"]),
     ("turmoil-net", &["sim"]),

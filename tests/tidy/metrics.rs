@@ -6,7 +6,7 @@ use super::finding::{Finding, none};
 use super::tree::{files, members, read};
 
 /// The list of what metrics mean.
-const LIST: &str = "crates/node/src/telemetry/help.rs";
+const LIST: &str = "crates/admin/src/telemetry/help.rs";
 /// The page for operators.
 const PAGE: &str = "docs/operations.md";
 

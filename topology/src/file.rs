@@ -8,12 +8,13 @@ mod check;
 mod fields;
 mod read;
 
-use crate::mistakes::{Found, Mistakes};
+use config::errors::{ConfigErrors, Found};
+
 use crate::world::World;
 pub use fields::{FIELDS, Field, reference};
 
 /// See [`World::parse`].
-pub(crate) fn parse(text: &str) -> Result<World, Mistakes> {
+pub(crate) fn parse(text: &str) -> Result<World, ConfigErrors> {
     let mut found = Found::default();
     let world = read::file(text, &mut found).map(|file| check::world(file, &mut found));
     match world {

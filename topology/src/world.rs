@@ -10,11 +10,11 @@ mod tenancy;
 
 use std::time::Duration;
 
+use config::ConfigErrors;
 use wire::ids::NodeName;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
 use crate::file;
-use crate::mistakes::Mistakes;
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
 pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
@@ -181,7 +181,7 @@ impl World {
     ///
     /// # Errors
     /// Everything that is wrong with it, each with its line and the cure.
-    pub fn parse(text: &str) -> Result<Self, Mistakes> {
+    pub fn parse(text: &str) -> Result<Self, ConfigErrors> {
         file::parse(text)
     }
 

@@ -12,7 +12,7 @@ use conversation::log::{LogFrame, LogFrameError};
 use futures_util::FutureExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{FuturesUnordered, StreamExt};
-use node::{Backoff, Tasks};
+use tasks::{Backoff, Tasks};
 use wire::{Position, ShardId};
 
 use super::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Make};

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use mesh::{Mesh, Receiver, Sender};
-use node::Tasks;
+use tasks::Tasks;
 use tokio::sync::mpsc;
 use wire::command::{Answer, Refusal};
 use wire::stream::{FromOwner, Purpose, ToOwner};

@@ -12,8 +12,8 @@ use std::time::Duration;
 
 use conversation::log::LogFrame;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
-use node::Tasks;
 use store::{Mark, Store};
+use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use tokio::time::sleep;
 use wire::{Durability, Position, ShardId, Slot};

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use conversation::log::LogFrame;
 use conversation::moving::{Mover, Offer};
-use node::Tasks;
+use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use wire::command::{Answer, MeshCommand};

@@ -3,7 +3,7 @@
 
 use conversation::inbox::search::Search;
 use conversation::sequencer::Conversation;
-use node::Tasks;
+use tasks::Tasks;
 use wire::command::{Actor, Answer, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};

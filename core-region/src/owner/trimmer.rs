@@ -17,9 +17,9 @@ use conversation::log::LogFrame;
 use conversation::trim::{Readers, Search};
 use futures_util::future::try_join_all;
 use mesh::WallClock;
-use node::Tasks;
 use smol_str::SmolStr;
 use store::{Mark, StoreError};
+use tasks::Tasks;
 use wire::{Durability, Position, RegionId, Slot};
 
 use super::{OwnerOptions, moves};

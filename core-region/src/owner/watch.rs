@@ -3,8 +3,8 @@
 
 use std::sync::Arc;
 
-use node::Tasks;
 use store::Store;
+use tasks::Tasks;
 use tokio::sync::{Semaphore, mpsc};
 use wire::command::Answer;
 use wire::{ConversationId, ConversationKind, RegionId, Slot, UserId};

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conversation::shard::renewal::{Broken, Hold, Renew, Renewed};
 use conversation::shard::{Incarnation, Nonce, Renewal, Timing};
-use node::Tasks;
 use store::{CoreKey, Store, StoreError};
+use tasks::Tasks;
 use tokio::sync::watch;
 use topology::World;
 use topology::world::Zone;

@@ -9,7 +9,7 @@ use std::time::Duration;
 use conversation::shard::owner::Stopped;
 use conversation::shard::{AckBy, Cas, Claimant, FenceMode, Nonce, TakeoverError, Term};
 use futures_util::FutureExt;
-use node::Backoff;
+use tasks::Backoff;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 use topology::world::Fence;

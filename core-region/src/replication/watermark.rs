@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use conversation::shard::Starts;
 use futures_util::future::{join_all, try_join_all};
-use node::Tasks;
 use store::{Mark, Store, StoreError};
+use tasks::Tasks;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::{Durability, Position, RegionId, ShardId, Slot};

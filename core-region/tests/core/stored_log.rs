@@ -2,7 +2,7 @@
 
 use futures_util::stream::{BoxStream, StreamExt as _};
 use hearth_core_region::{Followed, follow};
-use node::Tasks;
+use tasks::Tasks;
 use wire::{Position, RegionId};
 
 use super::edge::actor;

@@ -11,9 +11,9 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use core_region::{Core, CoreOptions, FailoverError, FailoverReport, InboxNotifier};
 
+use admin::console::Action;
 use edge::{Edge, EdgeOptions, EdgeUrls, Site};
 use mesh::{Mesh, MeshOptions};
-use node::console::Action;
 use serde_json::{Value, json};
 use service::Worker;
 use store::Store;
@@ -83,7 +83,7 @@ pub(crate) struct Node {
     pub(crate) mesh: Mesh,
     pub(crate) part: Part,
     /// The tasks of its services; an edge has none.
-    services: Option<node::Tasks>,
+    services: Option<tasks::Tasks>,
 }
 
 /// What a node does.
@@ -326,7 +326,7 @@ impl Node {
     /// Why it should get no work, as far as it knows by itself.
     pub(crate) fn troubles(&self) -> Vec<String> {
         let mut panicked = self.mesh.panicked();
-        panicked.extend(self.services.iter().flat_map(node::Tasks::panicked));
+        panicked.extend(self.services.iter().flat_map(tasks::Tasks::panicked));
         let mut troubles = Vec::new();
         if let Some(why) = self.mesh.outlived() {
             troubles.push(format!("mesh: every other node refuses this one: {why}"));

@@ -5,7 +5,7 @@
 use std::path::Path;
 use std::time::Duration;
 
-use node::config::{self, ConfigError};
+use config::LoadError;
 use serde::{Deserialize, Deserializer};
 use store::embedded::Reserve;
 
@@ -48,7 +48,7 @@ type Seconds = Within<1, 3_600>;
 /// From nothing to an hour.
 type Millis = Within<0, 3_600_000>;
 
-node::section! {
+config::section! {
     /// Bounds of this edge. The defaults suit a machine that does nothing else.
     pub(crate) struct EdgeLimits {
         /// Sessions at once. When full, new ones are refused with 503 "overloaded".
@@ -165,7 +165,7 @@ impl EdgeLimits {
     }
 }
 
-node::section! {
+config::section! {
     /// Bounds of this core. The defaults suit a machine that does nothing else.
     pub(crate) struct CoreLimits {
         /// Requests that wait for one shard. When full, the streams are not read.
@@ -214,7 +214,7 @@ impl CoreLimits {
     }
 }
 
-node::section! {
+config::section! {
     /// The copies that `hearth up` keeps, one a region.
     pub(crate) struct StoreLimits {
         /// Kept free on the disk of each copy, bytes; at most 5 % of the disk. Below it nothing new
@@ -243,7 +243,7 @@ impl UpLimits {
     ///
     /// # Errors
     /// Everything that is wrong with it, each with its line and the cure.
-    pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
         config::read(path, |file| {
             let (edge, core): (Option<EdgeLimits>, Option<CoreLimits>) =
                 (file.section("edge"), file.section("core"));

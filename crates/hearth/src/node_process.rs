@@ -45,12 +45,14 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use ::store::scylla::Scylla;
+use admin::console::{Meters, Recorder};
+use admin::{Admin, AdminOptions, Operator as _, Steering};
 use anyhow::{Context as _, bail};
 use mesh::MeshOptions;
 use net::{Net, OsNet};
-use node::console::{Meters, Recorder};
-use node::{Addresses, Admin, AdminOptions, Operator as _, Signal, Signals, Steering, Tasks};
+use tasks::{Signal, Signals, Tasks};
 use tokio::sync::watch;
+use topology::Addresses;
 use wire::version::Features;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
@@ -132,8 +134,8 @@ pub(crate) fn worker(options: &WorkerOptions) -> anyhow::Result<()> {
 
 fn run(role: Role) -> anyhow::Result<()> {
     let log = &role.common().log;
-    node::telemetry::init(log.format, &log.level);
-    node::telemetry::metrics();
+    admin::telemetry::init(log.format, &log.level);
+    admin::telemetry::metrics();
     let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
     let outcome = runtime.block_on(Box::pin(live(role)));
     runtime.shutdown_timeout(END_WAIT);
@@ -213,7 +215,7 @@ impl Process {
         };
         let addresses = watch::Sender::new(Arc::new(site.addresses()?));
         let (node, tasks) = (OnceLock::new(), Tasks::new("process"));
-        let (world, now_ms) = (Arc::clone(&site.world), node::clock::unix_ms());
+        let (world, now_ms) = (Arc::clone(&site.world), tasks::clock::unix_ms());
         let recorder = Arc::new(Recorder::new(site.node.clone(), world, Meters::current(), now_ms));
         let shared = Shared {
             site,

@@ -2,10 +2,10 @@
 
 use std::time::Duration;
 
+use admin::Readiness;
+use admin::console::{Follower, Link, Observation, Presence, Recorder, Shard, Stage, State};
 use core_region::{FollowerStatus, ShardStatus};
-use node::Readiness;
-use node::clock::unix_ms;
-use node::console::{Follower, Link, Observation, Presence, Recorder, Shard, Stage, State};
+use tasks::clock::unix_ms;
 use tokio::time::{Instant, timeout};
 
 use crate::assembly::{Node, Part};

@@ -11,7 +11,7 @@ pub(crate) fn chat() -> Bundle {
     CHAT.clone()
 }
 
-/// `crates/node/console`, served by every admin listener.
+/// `crates/admin/console`, served by every admin listener.
 pub(crate) fn console() -> Bundle {
     Bundle::new(include!(concat!(env!("OUT_DIR"), "/console.rs")))
 }

@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use admin::Readiness;
+use admin::console::State;
 use core_region::Stage;
 use limits::overload::Work;
-use node::Readiness;
-use node::console::State;
 use serde::Serialize;
 use topology::World;
 use wire::{NodeId, NodeRole};

@@ -5,7 +5,7 @@ use syn::visit::{self, Visit};
 use crate::tree::{files, read};
 
 /// Whose routers face the outside: the edge's, and the admin endpoint that every node has.
-const ROUTERS: &[&str] = &["edge/src/", "crates/node/src/"];
+const ROUTERS: &[&str] = &["edge/src/", "crates/admin/src/"];
 
 const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 

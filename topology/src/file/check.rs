@@ -7,10 +7,10 @@ mod tenant;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
+use config::errors::{At, Found, meant};
 use wire::{RegionId, ZoneId};
 
 use super::read;
-use crate::mistakes::{At, Found, meant};
 use crate::world::{Fence, Link, Region, Reread, Transit, World, Zone};
 use tenant::tenant;
 

@@ -1,10 +1,10 @@
 //! From TOML to the fields of each section. Missing or malformed fields are reported and left out.
 
+use config::errors::{self, At, Found, line_of, meant};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::fields;
-use crate::mistakes::{self, At, Found, line_of, meant};
 use crate::world::ClaimValues;
 
 pub(super) struct File {
@@ -106,7 +106,7 @@ pub(super) struct Link {
 
 /// None when the text is not TOML.
 pub(super) fn file(text: &str, found: &mut Found) -> Option<File> {
-    let root = mistakes::root(text, found)?;
+    let root = errors::root(text, found)?;
     let root = root.get_ref();
     for key in root.keys() {
         let known = ["name", "region", "zone", "tenant", "issuer", "link"];
@@ -349,7 +349,7 @@ impl<'a> Section<'a, '_> {
 
     fn number(&mut self, key: &'static str) -> Option<At<f64>> {
         let (value, line) = self.value(key)?;
-        match mistakes::number(value) {
+        match errors::number(value) {
             Some(value) => Some(At { value, line }),
             None => self.wrong_type(key, line, "a number"),
         }
@@ -371,7 +371,7 @@ impl<'a> Section<'a, '_> {
 
     fn names(&mut self, key: &'static str) -> Option<Vec<At<String>>> {
         let (value, line) = self.value(key)?;
-        match mistakes::names(self.text, value, line) {
+        match errors::names(self.text, value, line) {
             Ok(names) => Some(names),
             Err((line, expected)) => self.wrong_type(key, line, expected),
         }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use node::clock;
+use tasks::clock;
 use tokio::time::Instant;
 use topology::placement::{self, FailedOver};
 use topology::world::Zone;

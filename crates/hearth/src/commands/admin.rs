@@ -66,7 +66,7 @@ fn example(kind: Kind) -> String {
         Kind::Core => core_example(),
         Kind::Edge => edge_example(),
         Kind::Worker => worker_example(),
-        Kind::Nodes => node::addresses::example(),
+        Kind::Nodes => topology::addresses::example(),
     }
 }
 

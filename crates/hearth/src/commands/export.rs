@@ -6,11 +6,12 @@ mod local;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use admin::LogFormat;
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use export::{Access, CursorFile, Kafka, Mechanism, Nats, Sink, Source, ZoneLog};
-use node::addresses::HostPort;
-use node::{LogFormat, Tasks};
+use tasks::Tasks;
+use topology::addresses::HostPort;
 
 use self::local::LocalLog;
 use crate::interrupt::{Interrupted, Interrupts};
@@ -117,7 +118,7 @@ enum Sasl {
 /// # Errors
 /// When it cannot start, the zone's data may not go there, or the cursors cannot be written.
 pub(crate) async fn run(Options { to }: Options) -> anyhow::Result<()> {
-    node::telemetry::init(LogFormat::Text, "info,scylla=off,rskafka=off,async_nats=off");
+    admin::telemetry::init(LogFormat::Text, "info,scylla=off,rskafka=off,async_nats=off");
     let (To::Kafka { log, .. } | To::Nats { log, .. } | To::File { log, .. }) = &to;
     let source: Box<dyn Source> = match &log.config {
         Some(config) => Box::new(Box::pin(deployed(config, &log.zone, &to.hosts())).await?),

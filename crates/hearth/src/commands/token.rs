@@ -47,7 +47,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         None => known.first().ok_or_else(|| anyhow::anyhow!("this mesh has no tenant"))?,
     };
     let tenant = TenantId::new(tenant)?;
-    let now_ms = node::clock::unix_ms();
+    let now_ms = tasks::clock::unix_ms();
     let token = access::issuer(&dir)?.issue_with_roles(
         &tenant,
         &options.user,

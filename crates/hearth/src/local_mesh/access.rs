@@ -10,7 +10,7 @@ use async_trait::async_trait;
 use client::http::Plain;
 use client::{Endpoints, TokenError, Tokens, Trust};
 use http::Method;
-use node::clock;
+use tasks::clock;
 use wire::{DeviceId, TenantId, UserId};
 
 use crate::local_mesh::discovery::{FindError, LocalMesh};

@@ -21,11 +21,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use ::node::admin::Readiness;
-use ::node::{Admin, AdminOptions, Signals, Tasks};
+use admin::Readiness;
+use admin::{Admin, AdminOptions};
 use anyhow::{Context as _, bail};
 use net::Net as _;
 use store::embedded::{Finding, OpenReport};
+use tasks::{Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
 use self::data::Data;
@@ -108,11 +109,11 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     if options.supervised {
         crate::interrupt::terminate_when_stdin_closes()?;
     }
-    ::node::telemetry::init(
-        ::node::telemetry::LogFormat::Text,
+    admin::telemetry::init(
+        admin::telemetry::LogFormat::Text,
         if options.json { "warn" } else { "error" },
     );
-    ::node::telemetry::metrics();
+    admin::telemetry::metrics();
     let data = Data::open(&options.data.path()?)?;
     let world = data.world(options.world.as_deref())?;
     let world_dir =
@@ -168,7 +169,7 @@ async fn serve(
     getrandom::fill(&mut secret).map_err(|error| anyhow::anyhow!("no randomness: {error}"))?;
     let token = format!("{:032x}", u128::from_be_bytes(secret));
     let router = control::router(Arc::clone(mesh), token.clone());
-    tasks.spawn("control", ::node::admin::serve(listener, router, tasks.stopping()));
+    tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
     let (store, world) = (Arc::clone(&mesh.material.store), Arc::clone(&mesh.material.world));
     tasks.spawn("copies", copy::measure(store, world, tasks.stopping()));
     let console = mesh.console(token.clone(), tasks.clone());

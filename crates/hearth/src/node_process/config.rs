@@ -7,8 +7,8 @@ use std::num::NonZeroUsize;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use node::LogFormat;
-use node::config::{self, ConfigError, File, Shape, beside, example};
+use admin::LogFormat;
+use config::{File, LoadError, Shape, beside, example};
 use wire::NodeRole;
 use wire::version::Feature;
 
@@ -16,7 +16,7 @@ use super::origins::Origin;
 use super::proxies::{Network, Tell};
 use crate::limits::{CoreLimits, EdgeLimits};
 
-node::section! {
+config::section! {
     /// Who this node is.
     pub(crate) struct WhoSection {
         /// Who this node is: region (a name of the world), role and name. Its certificate says the
@@ -29,7 +29,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// How it reaches the other nodes, and proves who it is.
     pub(crate) struct MeshSection {
         /// Where it listens (UDP). Left out: on all addresses, at the port of its entry in
@@ -53,7 +53,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// For operators and their tools: /healthz, /readyz, /status, /metrics; POST /drain, /undrain,
     /// /reload.
     pub(crate) struct AdminSection {
@@ -68,7 +68,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// What it writes to stderr.
     pub(crate) struct LogSection {
         /// "json", an object a line, or "text".
@@ -80,7 +80,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// How it ends when it is asked to (SIGTERM, Ctrl-C).
     pub(crate) struct ShutdownSection {
         /// Its shards or sessions have so long to go elsewhere. Nothing that was acknowledged is
@@ -91,7 +91,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// The cluster, ScyllaDB or Cassandra, with a datacenter in each region. Which of the two it
     /// is, is found out.
     pub(crate) struct StoreSection {
@@ -131,7 +131,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// Push, search, media, hooks and moderation.
     pub(crate) struct ServicesSection {
         /// The services that this node runs, a section each (docs/services.md). Left out: none.
@@ -139,7 +139,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// Clients.
     pub(crate) struct EdgeSection {
         /// Where they come in (TCP): the url of this node's entry in nodes.toml leads here.
@@ -168,7 +168,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// Whom it believes, beside the identity providers that the world names for its tenants.
     pub(crate) struct AuthSection {
         /// The folder with stream.pem, which signs stream tokens: the same on all edges (hearth
@@ -180,7 +180,7 @@ node::section! {
     }
 }
 
-node::section! {
+config::section! {
     /// By which the edges of this region tell each other what they can do without: which sessions
     /// and devices their users have, how much each has asked, and pages of recent history. Redis 7
     /// or later. When a server is away or was wiped, sessions and messages go on.
@@ -246,7 +246,7 @@ impl CoreConfig {
     ///
     /// # Errors
     /// Everything that is wrong with it, each with its line and the cure.
-    pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
         config::read(path, |file| {
             let (common, store) = (Common::read(path, file), file.section("store"));
             let (limits, services) = (file.section("limits"), file.section("services"));
@@ -295,7 +295,7 @@ impl EdgeConfig {
     ///
     /// # Errors
     /// Everything that is wrong with it, each with its line and the cure.
-    pub(crate) fn read(path: &Path) -> Result<Self, ConfigError> {
+    pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
         config::read(path, |file| {
             let (common, edge, auth) =
                 (Common::read(path, file), file.section("edge"), file.section("auth"));

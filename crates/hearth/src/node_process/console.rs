@@ -4,14 +4,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{anyhow, bail, ensure};
-use async_trait::async_trait;
-use node::Operator as _;
-use node::clock::unix_ms;
-use node::console::{
+use admin::Operator as _;
+use admin::console::{
     Action, Console, ConsoleOptions, Cursor, Deployment, Report, Silence, State, Target,
 };
+use anyhow::{anyhow, bail, ensure};
+use async_trait::async_trait;
 use serde_json::{Value, json};
+use tasks::clock::unix_ms;
 use wire::{NodeId, NodeRole, RegionId};
 
 use super::{Process, reports};

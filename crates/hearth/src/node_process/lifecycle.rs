@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-pub(crate) use node::console::State;
+pub(crate) use admin::console::State;
 use tokio_util::sync::CancellationToken;
 
 /// The state, and the token that cancels a drain.

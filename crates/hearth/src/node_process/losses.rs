@@ -10,10 +10,10 @@ use std::time::Duration;
 
 use ::store::scylla::Scylla;
 use metrics::Gauge;
-use node::Addresses;
 use tokio::sync::watch;
 use tokio::time::{Instant, MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
+use topology::Addresses;
 use topology::World;
 use wire::{Durability, RegionId, ZoneId};
 

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use node::{Operator, Order, Reloaded};
+use admin::{Operator, Order, Reloaded};
 use serde::Serialize;
 use topology::World;
 

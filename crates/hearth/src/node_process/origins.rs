@@ -2,8 +2,8 @@
 
 use std::str::FromStr;
 
-use node::Addresses;
 use serde::{Deserialize, Deserializer};
+use topology::Addresses;
 use url::Url;
 
 /// An origin in `edge.toml`.

@@ -10,9 +10,10 @@ use anyhow::anyhow;
 use futures_util::{StreamExt as _, stream};
 use mesh::Mesh;
 use net::Net;
-use node::{Addresses, Backoff, HostPort, retry};
+use tasks::{Backoff, retry};
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
+use topology::{Addresses, HostPort};
 use wire::NodeId;
 
 /// An address is at most this old.

@@ -7,8 +7,8 @@
 use std::path::Path;
 use std::sync::Arc;
 
+use admin::Reloaded;
 use anyhow::{Context as _, bail};
-use node::Reloaded;
 use tokio::runtime::Handle;
 use topology::World;
 

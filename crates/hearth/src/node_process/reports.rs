@@ -5,9 +5,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use admin::console::{Cursor, Report, Silence};
 use mesh::{Channel, Mesh};
-use node::Tasks;
-use node::console::{Cursor, Report, Silence};
+use tasks::Tasks;
 use tokio::sync::Semaphore;
 use tokio::time::{sleep, timeout};
 use wire::NodeId;

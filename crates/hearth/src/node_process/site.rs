@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use mesh::{Admission, Identity, NotASerial};
-use node::{Address, Addresses};
 use topology::World;
+use topology::{Address, Addresses};
 use wire::{NodeId, NodeRole};
 
 use super::config::{Common, MeshSection};

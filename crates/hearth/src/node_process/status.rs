@@ -1,6 +1,7 @@
 //! What operators see of a node: `/readyz` and `/status`.
 
-use node::{Readiness, clock};
+use admin::Readiness;
+use tasks::clock;
 use wire::{NodeId, NodeRole};
 
 use super::Process;

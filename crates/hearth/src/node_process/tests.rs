@@ -3,9 +3,9 @@ mod console;
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use admin::Reloaded;
 use auth::{DevIssuer, StreamKey};
 use mesh::MeshCa;
-use node::Reloaded;
 use serde_json::Value;
 
 use super::lifecycle::State;

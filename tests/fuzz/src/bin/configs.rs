@@ -8,12 +8,11 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use hearth_fuzz::fuzz;
-use node::{Addresses, addresses, config};
-use topology::World;
+use topology::{Addresses, World, addresses};
 // The file of origins needs it.
 use url as _;
 
-node::section! {
+config::section! {
     /// A node.
     struct Node {
         /// Its name.

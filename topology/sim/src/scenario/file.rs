@@ -13,10 +13,10 @@ mod section;
 
 use std::sync::Arc;
 
+use config::errors::{self, At, ConfigErrors, Found, line_of, meant};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 use topology::World;
-use topology::mistakes::{self, At, Found, Mistakes, line_of, meant};
 use topology::world::Fence;
 
 use self::faults::Times;
@@ -40,7 +40,7 @@ impl Scenario {
     pub fn parse(
         text: &str,
         load_world: &dyn Fn(&str) -> Result<World, String>,
-    ) -> Result<Self, Mistakes> {
+    ) -> Result<Self, ConfigErrors> {
         let mut found = Found::default();
         match read(text, load_world, &mut found) {
             Some(scenario) if found.is_empty() => Ok(scenario),
@@ -55,7 +55,7 @@ fn read(
     load_world: &dyn Fn(&str) -> Result<World, String>,
     found: &mut Found,
 ) -> Option<Scenario> {
-    let root = mistakes::root(text, found)?;
+    let root = errors::root(text, found)?;
     let root = root.get_ref();
     let mut top =
         Section { text, name: "", heading: "the file".into(), line: 1, table: root, found };

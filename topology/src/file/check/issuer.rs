@@ -1,8 +1,9 @@
 //! The rules for identity providers: `[[issuer]]`, and its short form inside `[[tenant]]`.
 
+use config::errors::{At, Found};
+
 use super::super::read;
 use super::unknown_name;
-use crate::mistakes::{At, Found};
 use crate::world::{ClaimValues, IdentityProvider, Jwks, PublicClient, Tenant};
 
 /// Issuers reserved for the keys of the mesh itself.

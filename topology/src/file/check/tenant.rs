@@ -1,10 +1,10 @@
 //! The rules for tenants.
 
+use config::errors::Found;
 use wire::{Durability, TenantId};
 
 use super::super::read;
 use super::{Names, choice, count, issuer, unknown_name};
-use crate::mistakes::Found;
 use crate::world::{Tenant, TenantLimits, Zone};
 
 pub(super) fn tenant(

@@ -151,7 +151,7 @@ pub(super) async fn run(
     let losing = async {
         run.stop.run_until_cancelled(tokio::time::sleep(WARM_UP + duration / 4)).await?;
         *outage = planned;
-        let at = (Instant::now(), node::clock::unix_ms());
+        let at = (Instant::now(), tasks::clock::unix_ms());
         let next = &tenant.regions[others[0]].name;
         Some(lose(&control, options.how, name, &ids, next).await.map(|()| at))
     };

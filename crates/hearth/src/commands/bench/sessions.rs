@@ -91,7 +91,7 @@ pub(super) struct Hello {
 impl Sessions {
     pub(super) fn new() -> Self {
         let (tell, arrivals) = mpsc::channel(ARRIVALS_MAX);
-        let prefix = format!("{:x}-", node::clock::unix_time().as_micros());
+        let prefix = format!("{:x}-", tasks::clock::unix_time().as_micros());
         let (frames, tickets, tasks) = (Vec::new(), Vec::new(), JoinSet::new());
         Self { prefix, issued: 0, frames, tickets, put_off: 0, tell, arrivals, tasks }
     }

@@ -82,7 +82,7 @@ pub(super) async fn run(
     run.progress.step("making groups and sessions");
     let bare = BareServer::start(run, target).await?;
     let mut sides = sides(target, &bare, senders).await?;
-    let began_ms = node::clock::unix_ms();
+    let began_ms = tasks::clock::unix_ms();
 
     let (mut steps, mut bound) = (Vec::new(), options.p99_ms);
     let mut rate = run.common.rate.unwrap_or(FIRST_RATE.min(allowed));

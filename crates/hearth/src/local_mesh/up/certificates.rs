@@ -7,12 +7,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use edge::Tls;
-use node::clock::unix_time;
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,
     PKCS_ECDSA_P256_SHA256, date_time_ymd,
 };
+use tasks::clock::unix_time;
 use time::{Duration, OffsetDateTime};
 
 use crate::authority;

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 
-use ::node::Tasks;
-use ::node::console::{
+use admin::console::{
     Action, Console, ConsoleOptions, Cursor, Deployment, Report, Silence, Target,
 };
 use anyhow::{bail, ensure};
 use async_trait::async_trait;
 use serde_json::{Value, json};
+use tasks::Tasks;
 use wire::{NodeId, RegionId};
 
 use super::LocalWorld;

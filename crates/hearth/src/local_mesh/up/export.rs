@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use axum::body::Body;
 use export::{Source as _, ZoneLog};
 use futures_util::StreamExt as _;
-use node::Tasks;
+use tasks::Tasks;
 
 use super::LocalWorld;
 use crate::api::ExportRequest;

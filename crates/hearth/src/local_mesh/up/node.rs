@@ -5,10 +5,11 @@ use std::sync::{Arc, PoisonError};
 use std::thread;
 use std::time::Duration;
 
-use ::node::console::{Meters, Recorder, State};
-use ::node::{Readiness, clock};
+use admin::Readiness;
+use admin::console::{Meters, Recorder, State};
 use anyhow::Context as _;
 use mesh::MeshOptions;
+use tasks::clock;
 use tokio::runtime::{Builder, Runtime};
 use wire::{NodeId, NodeRole};
 

@@ -3,8 +3,8 @@
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ::node::Readiness;
-use ::node::console::{Cursor, Report, State};
+use admin::Readiness;
+use admin::console::{Cursor, Report, State};
 use anyhow::{Context as _, bail};
 use serde_json::{Value, json};
 use wire::{NodeId, NodeRole, RegionId};

@@ -4,7 +4,7 @@ use super::*;
 
 const CORE: &str = "node = \"eu-west/core/1\"\n[store]\ncontact_points = [\"c\"]\ndatacenters = { eu-west = \"dc1\" }\n";
 
-fn read<T>(text: &str, read: impl Fn(&Path) -> Result<T, ConfigError>) -> Result<T, String> {
+fn read<T>(text: &str, read: impl Fn(&Path) -> Result<T, LoadError>) -> Result<T, String> {
     let dir = tempfile::tempdir().unwrap();
     let path = dir.path().join("node.toml");
     fs::write(&path, text).unwrap();

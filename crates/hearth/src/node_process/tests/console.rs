@@ -46,7 +46,7 @@ async fn shows_second(admin: &Admin, state: &str) -> Value {
 
 #[tokio::test]
 async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itself() {
-    use node::console::{Action, Deployment as _, Target};
+    use admin::console::{Action, Deployment as _, Target};
 
     let folder = Folder::new();
     let [first, second] = pair(&folder, "").await;

@@ -1,8 +1,8 @@
 //! From a `[[fault]]` to a [`Fault`]: its time within the load, its kind, and the names in it
 //! looked up in the world.
 
+use config::errors::{At, Found, line_of, meant};
 use topology::World;
-use topology::mistakes::{At, Found, line_of, meant};
 use wire::{NodeId, RegionId};
 
 use super::section::Section;

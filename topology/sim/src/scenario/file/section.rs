@@ -1,8 +1,8 @@
 //! One table of the file: its values by key, each checked against the table of keys. What is
 //! missing or malformed is reported and left out.
 
+use config::errors::{self, At, Found, line_of, meant};
 use toml::de::{DeTable, DeValue};
-use topology::mistakes::{self, At, Found, line_of, meant};
 
 use super::keys;
 
@@ -50,7 +50,7 @@ impl<'a> Section<'a, '_> {
 
     pub(super) fn names(&mut self, key: &'static str) -> Option<Vec<At<String>>> {
         let (value, line) = self.value(key)?;
-        match mistakes::names(self.text, value, line) {
+        match errors::names(self.text, value, line) {
             Ok(names) => Some(names),
             Err((line, expected)) => self.wrong(key, line, expected),
         }
@@ -59,7 +59,7 @@ impl<'a> Section<'a, '_> {
     /// A number within its range.
     pub(super) fn number(&mut self, key: &'static str) -> Option<At<f64>> {
         let (value, line) = self.value(key)?;
-        match mistakes::number(value) {
+        match errors::number(value) {
             Some(value) => self.in_range(key, At { value, line }),
             None => self.wrong(key, line, "a number"),
         }

@@ -25,8 +25,8 @@ impl Child {
     pub(crate) async fn start(mut command: Command) -> anyhow::Result<(Self, String)> {
         // In a group of its own it does not hear Ctrl-C, and serves until the figures are read.
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).process_group(0);
-        if std::env::var_os(node::telemetry::FILTER_VARIABLE).is_none() {
-            command.env(node::telemetry::FILTER_VARIABLE, "error");
+        if std::env::var_os(admin::telemetry::FILTER_VARIABLE).is_none() {
+            command.env(admin::telemetry::FILTER_VARIABLE, "error");
         }
         let program = command.get_program().display().to_string();
         let mut child = Self(command.spawn().with_context(|| format!("cannot run {program}"))?);

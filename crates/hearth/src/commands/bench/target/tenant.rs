@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use client::{Http, Trust};
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
-use node::clock::unix_ms;
+use tasks::clock::unix_ms;
 use wire::client::http::{ChangeMembers, CreateGroup};
 use wire::limits::MEMBERS_PER_CHANGE;
 use wire::{ConversationId, Durability, TenantId, UserId};

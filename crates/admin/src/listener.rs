@@ -3,9 +3,6 @@
 //! operators may ask of it ([`operator`]), and the [`console`]. It stands on a port of its own, for
 //! operators only.
 
-pub(crate) mod access;
-pub mod operator;
-
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,13 +15,14 @@ use axum::routing::get;
 use axum::serve::IncomingStream;
 use axum::{Json, Router};
 use serde::Serialize;
+use tasks::{Stopped, Tasks};
 use tokio::time::MissedTickBehavior;
 use tokio_util::sync::CancellationToken;
 
-use self::access::Caller;
-use self::operator::Steering;
+use crate::access::{self, Caller};
 use crate::console::{self, Console};
-use crate::{Stopped, Tasks, telemetry};
+use crate::operator::{self, Steering};
+use crate::telemetry;
 
 /// How often the samples of histograms are folded into their buckets when nobody scrapes.
 const UPKEEP: Duration = Duration::from_secs(5);

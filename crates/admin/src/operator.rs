@@ -13,7 +13,7 @@ use axum::routing::post;
 use axum::{Json, Router};
 use serde::{Deserialize, Serialize};
 
-use super::access::{self, Caller, problem};
+use crate::access::{self, Caller, problem};
 
 /// What a node does when it is asked.
 pub trait Operator: Send + Sync + 'static {

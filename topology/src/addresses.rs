@@ -7,14 +7,13 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
+use config::{ConfigErrors, File, LoadError, Shape};
 use serde::{Deserialize, Deserializer};
-use topology::World;
-use topology::mistakes::Mistakes;
 use wire::{NodeId, NodeRole, RegionId};
 
-use crate::config::{self, ConfigError, File, Shape};
+use crate::World;
 
-crate::section! {
+config::section! {
     /// A node.
     pub struct NodeEntry {
         /// Its region (a name of the world), its role (core, edge or worker) and its name, as in
@@ -95,7 +94,7 @@ impl Addresses {
     ///
     /// # Errors
     /// Everything that is wrong with the file.
-    pub fn read(path: &Path, world: &World) -> Result<Self, ConfigError> {
+    pub fn read(path: &Path, world: &World) -> Result<Self, LoadError> {
         config::read(path, |file| Some(Self::check(file, world)))
     }
 
@@ -103,7 +102,7 @@ impl Addresses {
     ///
     /// # Errors
     /// Everything that is wrong with it.
-    pub fn parse(text: &str, world: &World) -> Result<Self, Mistakes> {
+    pub fn parse(text: &str, world: &World) -> Result<Self, ConfigErrors> {
         config::parse(text, |file| Some(Self::check(file, world)))
     }
 

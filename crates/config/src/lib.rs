@@ -4,6 +4,9 @@
 //!
 //! Every mistake of a file is told at once, with its line and the cure.
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+pub mod errors;
 mod example;
 mod reader;
 
@@ -11,8 +14,9 @@ use std::fmt;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use topology::mistakes::{Found, Mistakes};
+use errors::Found;
 
+pub use errors::{ConfigError, ConfigErrors};
 pub use example::{Shape, example};
 pub use reader::{File, Table};
 
@@ -87,7 +91,7 @@ pub trait Section: Sized {
 /// there `or` what their default is, in TOML.
 ///
 /// ```
-/// hearth_node::section! {
+/// hearth_config::section! {
 ///     /// What operators ask of a node.
 ///     pub struct Admin {
 ///         /// Where it listens (TCP).
@@ -111,13 +115,13 @@ macro_rules! section {
             $( $(#[doc = $doc])+ $vis $field: $type, )+
         }
 
-        impl $crate::config::Section for $name {
+        impl $crate::Section for $name {
             const ABOUT: &'static str = concat!($($about, "\n"),+);
-            const FIELDS: &'static [$crate::config::Field] = &[
-                $( $crate::config::Field::$presence(stringify!($field), $toml, concat!($($doc, "\n"),+)), )+
+            const FIELDS: &'static [$crate::Field] = &[
+                $( $crate::Field::$presence(stringify!($field), $toml, concat!($($doc, "\n"),+)), )+
             ];
 
-            fn read(table: &mut $crate::config::Table<'_, '_>) -> Option<Self> {
+            fn read(table: &mut $crate::Table<'_, '_>) -> Option<Self> {
                 // All of them first, so that every mistake is found.
                 $( let $field = table.$presence::<$type>(stringify!($field)); )+
                 Some(Self { $( $field: $field?, )+ })
@@ -128,7 +132,7 @@ macro_rules! section {
 
 /// Why a file is no config.
 #[derive(Debug, thiserror::Error)]
-pub struct ConfigError {
+pub struct LoadError {
     /// Which file.
     pub file: PathBuf,
     /// What is wrong.
@@ -141,15 +145,15 @@ pub enum Wrong {
     /// It cannot be read.
     Unreadable(io::Error),
     /// What stands in it.
-    Mistakes(Mistakes),
+    ConfigErrors(ConfigErrors),
 }
 
-impl fmt::Display for ConfigError {
+impl fmt::Display for LoadError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let file = self.file.display();
         match &self.wrong {
             Wrong::Unreadable(error) => write!(f, "cannot read {file}: {error}"),
-            Wrong::Mistakes(mistakes) => {
+            Wrong::ConfigErrors(mistakes) => {
                 let all: Vec<_> = mistakes.0.iter().map(ToString::to_string).collect();
                 write!(f, "{file}, {}", all.join("; also "))
             }
@@ -161,20 +165,20 @@ impl fmt::Display for ConfigError {
 ///
 /// # Errors
 /// When the file cannot be read, or anything in it is wrong.
-pub fn read<T>(
-    path: &Path,
-    read: impl FnOnce(&mut File<'_>) -> Option<T>,
-) -> Result<T, ConfigError> {
-    let failed = |wrong| ConfigError { file: path.to_owned(), wrong };
+pub fn read<T>(path: &Path, read: impl FnOnce(&mut File<'_>) -> Option<T>) -> Result<T, LoadError> {
+    let failed = |wrong| LoadError { file: path.to_owned(), wrong };
     let text = std::fs::read_to_string(path).map_err(|error| failed(Wrong::Unreadable(error)))?;
-    parse(&text, read).map_err(|mistakes| failed(Wrong::Mistakes(mistakes)))
+    parse(&text, read).map_err(|mistakes| failed(Wrong::ConfigErrors(mistakes)))
 }
 
 /// As [`read`], from the text of a file.
 ///
 /// # Errors
 /// When anything in it is wrong.
-pub fn parse<T>(text: &str, read: impl FnOnce(&mut File<'_>) -> Option<T>) -> Result<T, Mistakes> {
+pub fn parse<T>(
+    text: &str,
+    read: impl FnOnce(&mut File<'_>) -> Option<T>,
+) -> Result<T, ConfigErrors> {
     let mut found = Found::default();
     let config = File::open(text, &mut found).and_then(|mut file| {
         let config = read(&mut file);

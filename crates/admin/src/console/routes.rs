@@ -21,7 +21,7 @@ use super::order::Request;
 use super::report::{EVENTS_MAX, HISTORY_S};
 use super::service::Console;
 use super::stream;
-use crate::admin::access::{self, Caller, problem};
+use crate::access::{self, Caller, problem};
 
 /// Streams of one listener; one more is refused.
 const STREAMS_MAX: usize = 32;

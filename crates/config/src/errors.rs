@@ -9,7 +9,7 @@ use toml::de::{DeTable, DeValue};
 /// One mistake in a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {problem}; {cure}")]
-pub struct Mistake {
+pub struct ConfigError {
     /// The line, from 1.
     pub line: usize,
     /// The problem.
@@ -20,9 +20,9 @@ pub struct Mistake {
 
 /// All mistakes in a file, in the order of its lines; never empty. Printed one a line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Mistakes(pub Vec<Mistake>);
+pub struct ConfigErrors(pub Vec<ConfigError>);
 
-impl fmt::Display for Mistakes {
+impl fmt::Display for ConfigErrors {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (n, mistake) in self.0.iter().enumerate() {
             let newline = if n == 0 { "" } else { "\n" };
@@ -32,15 +32,15 @@ impl fmt::Display for Mistakes {
     }
 }
 
-impl std::error::Error for Mistakes {}
+impl std::error::Error for ConfigErrors {}
 
 /// Collects mistakes.
 #[derive(Debug, Default)]
-pub struct Found(Vec<Mistake>);
+pub struct Found(Vec<ConfigError>);
 
 impl Found {
     pub fn add(&mut self, line: usize, problem: impl Into<String>, cure: impl Into<String>) {
-        self.0.push(Mistake { line, problem: problem.into(), cure: cure.into() });
+        self.0.push(ConfigError { line, problem: problem.into(), cure: cure.into() });
     }
 
     #[must_use]
@@ -49,9 +49,9 @@ impl Found {
     }
 
     #[must_use]
-    pub fn into_mistakes(mut self) -> Mistakes {
+    pub fn into_mistakes(mut self) -> ConfigErrors {
         self.0.sort_by_key(|mistake| mistake.line);
-        Mistakes(self.0)
+        ConfigErrors(self.0)
     }
 }
 

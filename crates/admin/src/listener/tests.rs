@@ -7,8 +7,8 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use net::Net;
 
-use super::operator::{Operator, Order, Reloaded};
 use super::*;
+use crate::operator::{Operator, Order, Reloaded};
 
 async fn started(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Admin {
     started_with(readiness, None).await

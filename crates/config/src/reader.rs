@@ -3,9 +3,9 @@
 use serde::de::DeserializeOwned;
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, ValueDeserializer};
-use topology::mistakes::{self, Found, line_of, meant};
 
-use super::{Field, Section};
+use crate::errors::{self, Found, line_of, meant};
+use crate::{Field, Section};
 
 /// A file while it is read.
 pub struct File<'f> {
@@ -19,7 +19,7 @@ pub struct File<'f> {
 impl<'f> File<'f> {
     /// None when the text is not TOML.
     pub(super) fn open(text: &'f str, found: &'f mut Found) -> Option<Self> {
-        let root = mistakes::root(text, found)?.into_inner();
+        let root = errors::root(text, found)?.into_inner();
         Some(Self { text, root, known: Vec::new(), found })
     }
 
