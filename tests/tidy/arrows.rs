@@ -72,6 +72,28 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("moderation", OF_A_SERVICE),
     ("export", OF_A_SERVICE),
     ("client", &["conversation", "net", "wire"]),
+    ("allocator", &[]),
+    ("cli-io", &["wire"]),
+    ("control-api", &["auth", "client", "net", "tasks", "topology", "wire"]),
+    ("server", EVERYONE),
+    ("tui", &["cli-io", "client", "control-api", "wire"]),
+    (
+        "bench",
+        &[
+            "admin",
+            "auth",
+            "cli-io",
+            "client",
+            "control-api",
+            "conversation",
+            "mesh",
+            "net",
+            "store",
+            "tasks",
+            "topology",
+            "wire",
+        ],
+    ),
     ("test-cluster", &[]),
     ("tidy", &[]),
     ("fuzz", EVERYONE),
@@ -86,11 +108,15 @@ const OF_A_SERVICE: &[&str] =
 
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
+    "allocator",
     "static-files",
     "admin",
     "auth",
+    "bench",
+    "cli-io",
     "client",
     "config",
+    "control-api",
     "conversation",
     "core-region",
     "edge",
@@ -105,11 +131,13 @@ const EVERYONE: &[&str] = &[
     "push",
     "region-cache",
     "search",
+    "server",
     "service",
     "store",
     "tasks",
     "test-cluster",
     "topology",
+    "tui",
     "wire",
 ];
 
@@ -130,11 +158,11 @@ const OWNERS: &[(&str, &[&str])] = &[
     ("async-nats", &["export"]),
     ("hashring", &["topology"]),
     ("jsonwebtoken", &["auth"]),
-    // `admin` for the admin endpoint of every process; `hearth` for the loopback port by which its
+    // `admin` for the admin endpoint of every process; `server` for the loopback port by which its
     // own commands steer a mesh that runs on one machine.
-    ("axum", &["edge", "admin", "hearth"]),
+    ("axum", &["edge", "admin", "server"]),
     // The two ends of the WebSocket; a watcher and a load generator that share nothing with either.
-    ("tokio-tungstenite", &["edge", "client", "sim", "hearth"]),
+    ("tokio-tungstenite", &["edge", "client", "sim", "bench"]),
     ("turmoil-net", &["sim"]),
 ];
 

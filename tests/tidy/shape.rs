@@ -38,11 +38,11 @@ const SIMULATOR: (&str, &str) = (
     "no node: each run has a thread of its own, which is what makes it repeatable",
 );
 const BARE_SERVER: (&str, &str) = (
-    "crates/hearth/src/commands/bench/control/server.rs",
+    "crates/bench/src/control/server.rs",
     "the control of the benchmarks, which must have nothing of ours below it",
 );
 const STDIN: (&str, &str) =
-    ("crates/hearth/src/interrupt.rs", "a runtime that ends would wait for this read for ever");
+    ("crates/cli-io/src/interrupt.rs", "a runtime that ends would wait for this read for ever");
 const REPAIR: (&str, &str) =
     ("crates/store/src/embedded.rs", "reads whole replicas, which blocks for seconds");
 

@@ -17,8 +17,10 @@ mod transport;
 use std::sync::Arc;
 use std::time::Duration;
 
-use ::http::{Method, StatusCode};
+use ::http::{Method, Request, Response, StatusCode};
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use hyper::body::Incoming;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tokio::time::{Instant, sleep, timeout};
@@ -371,17 +373,30 @@ impl Plain {
     ///
     /// # Errors
     /// In words for people, when nobody answered. Whether anything was changed is unknown then.
-    pub async fn call(
-        &self,
+    pub fn call<'a>(
+        &'a self,
         method: Method,
-        url: &str,
-        path: &str,
-        bearer: &str,
-    ) -> Result<(StatusCode, Bytes), String> {
-        match self.0.call(url, method, path, bearer, None).await {
-            Answer::Said { status, body } => Ok((status, body)),
-            Answer::Nobody(why) => Err(why),
-        }
+        url: &'a str,
+        path: &'a str,
+        bearer: &'a str,
+    ) -> BoxFuture<'a, Result<(StatusCode, Bytes), String>> {
+        Box::pin(async move {
+            match self.0.call(url, method, path, bearer, None).await {
+                Answer::Said { status, body } => Ok((status, body)),
+                Answer::Nobody(why) => Err(why),
+            }
+        })
+    }
+
+    /// Sends a request with an absolute URI once, and returns the response with a streaming body.
+    ///
+    /// # Errors
+    /// Returns a description of the failure if no response head arrives.
+    pub fn send(
+        &self,
+        request: Request<Bytes>,
+    ) -> BoxFuture<'_, Result<Response<Incoming>, String>> {
+        Box::pin(self.0.open(request))
     }
 }
 

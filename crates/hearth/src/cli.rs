@@ -6,14 +6,11 @@ use std::process::ExitCode;
 
 use clap::error::ErrorKind;
 use clap::{Parser, Subcommand};
+use cli_io::out;
+use cli_io::runtime::wait_for;
+use server::{export_command, local_mesh, node_process};
 
-use crate::commands::{
-    admin, bench, capacity, chat, check, console, conversation, export, region, replay, sessions,
-    sim, token,
-};
-use crate::local_mesh::up;
-use crate::runtime::wait_for;
-use crate::{node_process, out};
+use crate::commands::{admin, check, console, conversation, region, sessions, sim, token};
 
 /// An edge-distributed chat mesh.
 #[derive(Debug, Parser)]
@@ -31,12 +28,12 @@ pub(crate) struct Cli {
 
 #[derive(Debug, Subcommand)]
 enum Command {
-    Up(up::Options),
+    Up(local_mesh::Options),
     Token(token::Options),
-    Chat(chat::Options),
-    Replay(replay::Options),
+    Chat(tui::Options),
+    Replay(bench::replay::Options),
     Bench(bench::Options),
-    Capacity(capacity::Options),
+    Capacity(bench::capacity::Options),
     Console(console::Options),
     Region(region::RegionOptions),
     Conversation(conversation::Options),
@@ -48,7 +45,7 @@ enum Command {
     Core(node_process::CoreOptions),
     Edge(node_process::EdgeOptions),
     Worker(node_process::WorkerOptions),
-    Export(export::Options),
+    Export(export_command::Options),
     Admin(admin::Options),
 }
 
@@ -93,12 +90,12 @@ impl Cli {
     /// When it could not do what the command says.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self.command {
-            Command::Up(options) => up::run(options),
+            Command::Up(options) => local_mesh::run(options),
             Command::Token(options) => token::run(&options),
-            Command::Chat(options) => chat::run(options),
-            Command::Replay(options) => wait_for(replay::run(options)),
-            Command::Bench(options) => bench::run(options),
-            Command::Capacity(options) => capacity::run(&options),
+            Command::Chat(options) => tui::run(options),
+            Command::Replay(options) => bench::replay::run(options),
+            Command::Bench(options) => bench::run(options, env!("HEARTH_COMMIT")),
+            Command::Capacity(options) => bench::capacity::run(&options),
             Command::Console(options) => wait_for(console::run(options)),
             Command::Region(options) => wait_for(region::region(options)),
             Command::Conversation(options) => wait_for(conversation::run(options)),
@@ -110,7 +107,7 @@ impl Cli {
             Command::Core(options) => node_process::core(&options),
             Command::Edge(options) => node_process::edge(&options),
             Command::Worker(options) => node_process::worker(&options),
-            Command::Export(options) => wait_for(export::run(options)),
+            Command::Export(options) => export_command::run(options),
             Command::Admin(options) => admin::run(options),
         }
     }

@@ -1,46 +1,18 @@
-//! `hearth`, the one binary.
+//! The `hearth` command line.
 //!
-//! | module | what it is |
-//! |---|---|
-//! | [`cli`] | the command line: which command, with which options |
-//! | [`commands`] | the commands that people give: token, chat, replay, bench, capacity, console, region, conversation, topology, sim, admin |
-//! | [`local_mesh`] | `up`: a whole mesh on this machine, and how the commands find it |
-//! | [`node_process`] | `core` and `edge`: one node of a real deployment |
-//! | [`api`] | what operators ask of either, and its client |
-//! | [`assembly`] | puts nodes together, for `up` and for `core` and `edge` |
-//! | [`services`] | which of push, search, media, hooks and moderation a node runs |
-//! | [`status`], [`observation`] | how such a node stands: for `/status`, and for the console |
-//! | [`authority`] | the certificate authority of a mesh |
-//! | [`limits`] | the bounds of nodes, as files configure them |
-//! | [`text`], [`out`] | what others wrote; lines on stdout |
-//! | [`runtime`], [`interrupt`] | a runtime for commands; signals that end them early |
+//! [`cli`] parses the arguments and dispatches them. The short operator commands are in
+//! [`commands`]; the others are implemented by the `server`, `tui` and `bench` crates.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
-mod api;
-mod assembly;
-mod authority;
 mod cli;
 mod commands;
-mod interrupt;
-mod limits;
-mod local_mesh;
-mod node_process;
-mod observation;
-mod out;
-mod pages;
-mod runtime;
-mod services;
-mod status;
-mod text;
 
 use std::process::ExitCode;
 
-use interrupt::Interrupted;
-
-// glibc's arenas grow and shrink under the load of a node; see docs/dependencies.md.
-#[global_allocator]
-static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
+use allocator as _;
+use cli_io::interrupt::Interrupted;
+use cli_io::out;
 
 fn main() -> ExitCode {
     let cli = match cli::parse(std::env::args_os()) {

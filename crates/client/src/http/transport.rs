@@ -6,9 +6,10 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use ::http::{Method, Request, StatusCode, Uri, header};
+use ::http::{Method, Request, Response, StatusCode, Uri, header};
 use bytes::Bytes;
 use http_body_util::{BodyExt as _, Full, Limited};
+use hyper::body::Incoming;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::{Connected, Connection};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
@@ -66,19 +67,24 @@ impl Transport {
 
     /// Adds no token, so it may go to any host.
     pub(crate) async fn send(&self, request: ::http::request::Builder, body: Bytes) -> Answer {
-        let request = match request.body(Full::new(body)) {
+        let request = match request.body(body) {
             Ok(request) => request,
             Err(error) => return Answer::Nobody(format!("not a request: {error}")),
         };
-        let response = match self.client.request(request).await {
+        let response = match self.open(request).await {
             Ok(response) => response,
-            Err(error) => return Answer::Nobody(innermost(&error)),
+            Err(why) => return Answer::Nobody(why),
         };
         let (head, body) = response.into_parts();
         match Limited::new(body, ANSWER_BYTES).collect().await {
             Ok(body) => Answer::Said { status: head.status, body: body.to_bytes() },
             Err(error) => Answer::Nobody(format!("the answer broke off: {error}")),
         }
+    }
+
+    /// Sends a request and returns as soon as the response head arrives.
+    pub(crate) async fn open(&self, request: Request<Bytes>) -> Result<Response<Incoming>, String> {
+        self.client.request(request.map(Full::new)).await.map_err(|error| innermost(&error))
     }
 }
 

@@ -3,12 +3,11 @@
 
 mod ca;
 mod keys;
-mod schema;
 
 use clap::{Args, Subcommand, ValueEnum};
-
-use crate::node_process::config::{core_example, edge_example, worker_example};
-use crate::{out, runtime};
+use cli_io::out;
+use server::node_process::{core_example, edge_example, worker_example};
+use server::schema_command;
 
 /// Prepare a real deployment: the mesh's authority, keys, the store's schema, example configs
 #[derive(Args, Debug)]
@@ -25,7 +24,7 @@ pub(crate) struct Options {
 enum What {
     Ca(ca::Options),
     Keys(keys::Options),
-    Schema(schema::Options),
+    Schema(schema_command::Options),
     /// Print an example file in which every field is explained
     #[command(
         after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth admin config nodes > nodes.toml"
@@ -56,7 +55,7 @@ pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     match options.what {
         What::Ca(options) => ca::run(&options),
         What::Keys(options) => keys::run(&options),
-        What::Schema(options) => runtime::wait_for(schema::run(options)),
+        What::Schema(options) => schema_command::run(options),
         What::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }
 }

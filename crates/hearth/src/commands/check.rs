@@ -4,10 +4,9 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use cli_io::out;
 use topology::{Tenant, Transit, World};
 use wire::Durability;
-
-use crate::out;
 
 /// World files
 #[derive(Args, Debug)]
@@ -71,7 +70,7 @@ fn read(file: &std::path::Path) -> anyhow::Result<String> {
     {
         return Ok((*text).to_owned());
     }
-    crate::text::read(file)
+    cli_io::text::read(file)
 }
 
 /// What the tenant keeps when something is lost.

@@ -6,11 +6,10 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
 use anyhow::Context as _;
+use cli_io::out;
+use control_api::client::Control;
+use control_api::discovery::{DataDir, LocalMesh};
 use serde_json::json;
-
-use crate::api::client::Control;
-use crate::local_mesh::discovery::{DataDir, LocalMesh};
-use crate::out;
 
 /// The SRE console: print its URL and the secret for orders, and open it on a desktop
 #[derive(clap::Args, Debug)]

@@ -1,12 +1,11 @@
 //! `hearth conversation`: give a conversation another home while people write in it.
 
 use clap::{Args, Subcommand};
+use cli_io::out;
+use control_api::MoveStatus;
+use control_api::client::{Control, CoreAdmin};
+use control_api::discovery::DataDir;
 use wire::ConversationId;
-
-use crate::api::MoveStatus;
-use crate::api::client::{Control, CoreAdmin};
-use crate::local_mesh::discovery::DataDir;
-use crate::out;
 
 /// Single conversations: where they live
 #[derive(Args, Debug)]

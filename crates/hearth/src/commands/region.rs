@@ -5,12 +5,11 @@ use std::path::Path;
 use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
+use cli_io::out;
+use control_api::client::{Control, CoreAdmin};
+use control_api::discovery::DataDir;
+use control_api::{FailoverStatus, RegionStatus};
 use wire::NodeId;
-
-use crate::api::client::{Control, CoreAdmin};
-use crate::api::{FailoverStatus, RegionStatus};
-use crate::local_mesh::discovery::DataDir;
-use crate::out;
 
 /// Regions of the local mesh: how they are, and the loss of one
 #[derive(Args, Debug)]
@@ -285,7 +284,7 @@ async fn status(name: Option<&str>, common: &Common) -> anyhow::Result<()> {
     let dir = common.data.path()?;
     let mut regions = control(&dir)?.regions().await?;
     if let Some(name) = name {
-        crate::local_mesh::discovery::LocalMesh::find(&dir)?.region(name)?;
+        control_api::discovery::LocalMesh::find(&dir)?.region(name)?;
         regions.retain(|region| region.name == name);
     }
     if common.json {
@@ -338,8 +337,9 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
+    use control_api::{CopyStatus, NodeStatus, RegionState, ShardStatus};
+
     use super::*;
-    use crate::api::{CopyStatus, NodeStatus, RegionState, ShardStatus};
 
     #[test]
     fn the_table_shows_every_region_with_its_nodes() {

@@ -1,12 +1,11 @@
 //! `hearth sessions`: end the sessions of a user or of a tenant.
 
 use clap::{Args, Subcommand};
+use cli_io::out;
 use client::http::encode;
-
-use crate::api::EndedSessions;
-use crate::api::client::{Control, CoreAdmin};
-use crate::local_mesh::discovery::DataDir;
-use crate::out;
+use control_api::EndedSessions;
+use control_api::client::{Control, CoreAdmin};
+use control_api::discovery::DataDir;
 
 /// Sessions of clients
 #[derive(Args, Debug)]

@@ -1,10 +1,9 @@
 //! `hearth token`: who a user is, for the local mesh.
 
+use cli_io::out;
+use control_api::access;
+use control_api::discovery::DataDir;
 use wire::{TenantId, UserId};
-
-use crate::local_mesh::access;
-use crate::local_mesh::discovery::DataDir;
-use crate::out;
 
 /// An identity token of the local mesh, alone on stdout
 #[derive(clap::Args, Debug)]

@@ -8,9 +8,8 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use hearth_fuzz::fuzz;
+use server::node_process::origins;
 use topology::{Addresses, World, addresses};
-// The file of origins needs it.
-use url as _;
 
 config::section! {
     /// A node.
@@ -29,11 +28,6 @@ config::section! {
         number: u32 = or("7"),
     }
 }
-
-/// Taken as it is: no other crate can use a program.
-#[path = "../../../../crates/hearth/src/node_process/origins.rs"]
-#[allow(dead_code, reason = "a part of another crate")]
-mod origins;
 
 static WORLD: LazyLock<World> = LazyLock::new(World::default_world);
 

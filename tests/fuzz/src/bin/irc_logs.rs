@@ -1,20 +1,9 @@
 //! IRC logs, which `hearth replay` sends again.
 #![no_main]
 
-// The program's files need these two.
-use anyhow as _;
+use bench::replay::log::{self, Log, Skipped};
 use hearth_fuzz::{REFUSAL_BYTES, fuzz};
-use log::{Log, Skipped};
-use thiserror as _;
 use wire::limits;
-
-// Nobody can link a program, so its files are taken as they are.
-#[path = "../../../../crates/hearth/src/commands/replay/log.rs"]
-#[allow(dead_code, reason = "a part of another crate")]
-mod log;
-#[path = "../../../../crates/hearth/src/text.rs"]
-#[allow(dead_code, reason = "a part of another crate")]
-mod text;
 
 const SEED: &str = "=== ann has joined #tea\n[23:58] <ann> hello, bob: tea?\n[23:59]  * bob nods\n\
                     [00:01:59] <bob> yes  \n[00:02] <bob>\n\n";

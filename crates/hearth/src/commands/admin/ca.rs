@@ -6,11 +6,11 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
+use cli_io::out;
 use mesh::{Admission, MeshCa};
+use server::authority;
 use topology::World;
 use wire::NodeId;
-
-use crate::{authority, out};
 
 const CERT: &str = "node.pem";
 const KEY: &str = "node.key.pem";

@@ -4,8 +4,7 @@ use std::path::PathBuf;
 
 use auth::{DevIssuer, StreamKey};
 use clap::{Args, Subcommand};
-
-use crate::out;
+use cli_io::out;
 
 /// The signing keys that all edges of a mesh share
 #[derive(Args, Debug)]

@@ -1,0 +1,249 @@
+//! `hearth capacity`: what a deployment needs, from the unit costs that `hearth bench` measures.
+//! It is linear in all of them, and says what it assumes.
+
+use std::path::PathBuf;
+
+use anyhow::Context as _;
+use clap::value_parser;
+use cli_io::out;
+use serde::Serialize;
+use serde_json::Value;
+
+use super::within;
+
+const DAY_S: f64 = 86_400.0;
+/// The default of a zone's `log_days`.
+const LOG_DAYS: f64 = 14.0;
+
+/// What a deployment needs in each region: nodes, memory, disk, traffic
+#[derive(clap::Args, Debug, Serialize)]
+#[command(after_help = "Examples:\n  hearth capacity --users 500e6 --messages-per-day 40e9\n  \
+    hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 5e7 --costs mine.json")]
+pub struct Options {
+    /// Of all regions
+    #[arg(long, value_name = "N", value_parser = within(1.0, 1e11))]
+    users: f64,
+    /// Of all users
+    #[arg(long, value_name = "N", value_parser = within(1.0, 1e14))]
+    messages_per_day: f64,
+    /// The busiest second, over the mean one
+    #[arg(long, value_name = "X", default_value_t = 1.5, value_parser = within(1.0, 1e3))]
+    peak: f64,
+    /// Open sessions for each user, at the peak
+    #[arg(long, value_name = "X", default_value_t = 0.2, value_parser = within(0.0, 10.0))]
+    online: f64,
+    /// Sessions that get a message, beside the sender's
+    #[arg(long, value_name = "N", default_value_t = 4.0, value_parser = within(0.0, 1e6))]
+    receivers: f64,
+    /// Each keeps all data, and with more than one the others can stand in for a lost one
+    #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=64))]
+    regions: u8,
+    /// How long messages are kept
+    #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = within(1.0, 36_500.0))]
+    history_days: f64,
+    /// CPU cores of a node
+    #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = within(1.0, 1_024.0))]
+    node_cpus: f64,
+    /// Sessions of an edge: its `sessions` limit
+    #[arg(long, value_name = "N", default_value_t = 200_000.0, value_parser = within(1.0, 1e8))]
+    edge_sessions: f64,
+    /// The share of its CPU that a node may use at the peak
+    #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = within(0.01, 1.0))]
+    utilisation: f64,
+    /// Results of `hearth bench throughput`, `fanout` or `idle` with --json, in place of the costs
+    /// in docs/growth.md
+    #[arg(long, value_name = "FILE", num_args = 1..)]
+    #[serde(skip)]
+    costs: Vec<PathBuf>,
+    /// Print one JSON line
+    #[arg(long)]
+    #[serde(skip)]
+    json: bool,
+}
+
+/// Of one message, one delivery or one session.
+#[derive(Clone, Debug, PartialEq, Serialize)]
+struct Costs {
+    edge_cpu_us: f64,
+    core_cpu_us: f64,
+    delivery_cpu_us: f64,
+    session_kib: f64,
+    delivery_bytes: f64,
+    crossing_bytes: f64,
+    history_bytes: f64,
+    log_bytes: f64,
+}
+
+/// As docs/growth.md has them.
+const MEASURED: Costs = Costs {
+    edge_cpu_us: 36.0,
+    core_cpu_us: 35.0,
+    delivery_cpu_us: 9.0,
+    session_kib: 22.7,
+    delivery_bytes: 580.0,
+    crossing_bytes: 630.0,
+    history_bytes: 369.0,
+    log_bytes: 185.0,
+};
+
+/// Of one region, while it stands in for a lost one.
+#[derive(Debug, PartialEq, Serialize)]
+struct Needs {
+    messages_per_s: f64,
+    sessions: f64,
+    edge_cpus: f64,
+    core_cpus: f64,
+    edges: f64,
+    cores: f64,
+    session_memory_gib: f64,
+    /// One copy; the store keeps as many as its replication factor.
+    disk_tib: f64,
+    egress_gbit_per_s: f64,
+    ocean_gbit_per_s: f64,
+}
+
+/// # Errors
+/// When a file of costs is not a result of `hearth bench`.
+pub fn run(options: &Options) -> anyhow::Result<()> {
+    let mut costs = MEASURED;
+    for file in &options.costs {
+        let name = || file.display().to_string();
+        for line in std::fs::read_to_string(file).with_context(name)?.lines() {
+            let result = serde_json::from_str(line).unwrap_or_default();
+            let wrong = || format!("{} has no figures of throughput, fanout or idle", name());
+            costs.take(&result).with_context(wrong)?;
+            if result["trusted"] != true {
+                out::note(format_args!("{}: that run is not to be trusted", name()));
+            }
+        }
+    }
+    let needs = needs(options, &costs);
+    if options.json {
+        out::json(&serde_json::json!({"region": needs, "assumed": options, "costs": costs}))?;
+    } else {
+        out::line(for_people(options, &costs, &needs))?;
+    }
+    Ok(())
+}
+
+impl Costs {
+    /// From the last row of a result: the highest load, or the sessions over TLS.
+    fn take(&mut self, result: &Value) -> Option<()> {
+        let row = result["rows"].as_array()?.last()?;
+        let figure = |key: &str| row[key].as_f64().filter(|figure| *figure > 0.0);
+        match result["bench"].as_str()? {
+            "throughput" => {
+                (self.edge_cpu_us, self.core_cpu_us) =
+                    figure("edge_cpu_us").zip(figure("core_cpu_us"))?;
+            }
+            "fanout" => {
+                self.delivery_cpu_us = figure("cpu_us")?;
+                self.crossing_bytes = figure("bytes_per_crossing").unwrap_or(self.crossing_bytes);
+            }
+            "idle" => self.session_kib = figure("user_kib")? + figure("kernel_kib")?,
+            _ => return None,
+        }
+        Some(())
+    }
+}
+
+fn needs(options: &Options, costs: &Costs) -> Needs {
+    let others = f64::from(options.regions - 1);
+    let share = 1.0 / others.max(1.0);
+    let messages_per_s = options.messages_per_day / DAY_S * options.peak * share;
+    let sessions = options.users * options.online * share;
+    let edge_cpus =
+        messages_per_s * (costs.edge_cpu_us + options.receivers * costs.delivery_cpu_us) / 1e6;
+    let core_cpus = messages_per_s * costs.core_cpu_us / 1e6;
+    // Two at least, so that one may fail.
+    let nodes = |cpus: f64| (cpus / options.node_cpus / options.utilisation).ceil().max(2.0);
+    let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
+    let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
+    Needs {
+        messages_per_s,
+        sessions,
+        edge_cpus,
+        core_cpus,
+        edges: nodes(edge_cpus).max((sessions / options.edge_sessions).ceil()),
+        cores: nodes(core_cpus),
+        session_memory_gib: sessions * costs.session_kib / 2_f64.powi(20),
+        disk_tib: options.messages_per_day * stored / 2_f64.powi(40),
+        egress_gbit_per_s: gbit_per_s((options.receivers + 1.0) * costs.delivery_bytes),
+        ocean_gbit_per_s: gbit_per_s(
+            others * (costs.crossing_bytes + costs.log_bytes + costs.history_bytes),
+        ),
+    }
+}
+
+fn for_people(options: &Options, costs: &Costs, needs: &Needs) -> String {
+    let Options {
+        peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
+    } = options;
+    let Costs { edge_cpu_us, core_cpu_us, delivery_cpu_us, session_kib, .. } = costs;
+    let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
+    let Needs { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } = needs;
+    let Needs { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } = needs;
+    let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
+    let whom = match regions {
+        1 => "The one region needs".into(),
+        _ => format!("Each of {regions} regions needs, while another is lost"),
+    };
+    format!(
+        "{whom}:
+  load      {messages_per_s:.0} messages a second, {sessions:.0} sessions
+  edges     {edges} nodes; {edge_cpus:.1} CPUs are busy
+  cores     {cores} nodes; {core_cpus:.1} CPUs are busy
+  memory    {session_memory_gib:.1} GiB for sessions, over all edges
+  disk      {disk_tib:.2} TiB for each copy in the store
+  egress    {egress_gbit_per_s:.3} Gbit/s to clients
+  ocean     {ocean_gbit_per_s:.3} Gbit/s to other regions
+
+Assumed:
+  {mean:.0} messages a second in all, {peak} times as many at the peak; {receivers} receivers, some in every region
+  {online} sessions a user, {edge_sessions} an edge; nodes of {node_cpus} CPUs, used to {percent:.0} %; {history_days} days of history
+  a message: {edge_cpu_us:.0} us at an edge, {core_cpu_us:.0} us in cores; {history_bytes:.0} bytes of history, {log_bytes:.0} of log, {crossing_bytes:.0} a crossing
+  a delivery: {delivery_cpu_us:.1} us, {delivery_bytes:.0} bytes; a session: {session_kib:.1} KiB
+
+Left out: the servers of the store, the caches of the cores, reads, receipts, presence, and the services.
+The costs are those of a busy node on two cores. At a few hundred messages a second, each costs several times as much."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::{Args as _, FromArgMatches as _};
+    use serde_json::json;
+
+    use super::*;
+
+    fn options(line: &str) -> Options {
+        let command = Options::augment_args(clap::Command::new("capacity")).no_binary_name(true);
+        Options::from_arg_matches(&command.get_matches_from(line.split(' '))).unwrap()
+    }
+
+    #[test]
+    fn two_of_three_regions_carry_the_whole_peak() {
+        let costs =
+            Costs { edge_cpu_us: 20.0, core_cpu_us: 100.0, delivery_cpu_us: 5.0, ..MEASURED };
+        let needs = needs(&options("--users 500e6 --messages-per-day 43.2e9 --peak 2"), &costs);
+        assert_eq!((needs.messages_per_s, needs.sessions), (500_000.0, 50e6));
+        assert_eq!((needs.edge_cpus, needs.core_cpus), (20.0, 50.0));
+        assert_eq!((needs.edges, needs.cores), (250.0, 7.0), "sessions decide the edges");
+    }
+
+    #[test]
+    fn one_region_sends_nothing_across_and_has_a_spare_of_each_node() {
+        let needs = needs(&options("--users 10 --messages-per-day 100 --regions 1"), &MEASURED);
+        assert_eq!((needs.ocean_gbit_per_s, needs.edges, needs.cores), (0.0, 2.0, 2.0));
+    }
+
+    #[test]
+    fn a_result_replaces_the_costs_that_it_has_measured_and_no_others() {
+        let mut costs = MEASURED;
+        let rows = json!([{"user_kib": 1, "kernel_kib": 1}, {"user_kib": 5, "kernel_kib": 4}]);
+        assert_eq!(costs.take(&json!({"bench": "idle", "rows": rows})), Some(()));
+        assert_eq!(costs, Costs { session_kib: 9.0, ..MEASURED });
+        assert_eq!(costs.take(&json!({"bench": "latency", "rows": rows})), None);
+        assert_eq!(costs.take(&json!({"bench": "throughput", "rows": rows})), None);
+    }
+}

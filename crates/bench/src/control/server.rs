@@ -1,0 +1,217 @@
+//! The least that a server could do for the same frames: one thread on epoll, no runtime, no token,
+//! no members, no order.
+//!
+//! | frame | what it does | the control for |
+//! |---|---|---|
+//! | an upgrade | accepts, with TLS if asked, and says `hello` | storm, idle |
+//! | `message.send` | appends all that have come to one file, one `fdatasync`, acks | throughput |
+//! | `message.send` to [`EVERYBODY`] | one write to every socket; no disk | fanout |
+//! | any other | answers at once | storm, idle |
+
+use std::fs::File;
+use std::io::{self, ErrorKind, Read, Write};
+use std::net::{Ipv4Addr, SocketAddr};
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use cli_io::out;
+use mio::net::TcpListener;
+use mio::{Events, Interest, Poll, Token};
+use rustls::pki_types::PrivatePkcs8KeyDer;
+use rustls::{ServerConfig, ServerConnection, StreamOwned};
+use serde::{Deserialize, Serialize};
+use tokio_tungstenite::tungstenite::handshake::server::{NoCallback, ServerHandshake};
+use tokio_tungstenite::tungstenite::handshake::{HandshakeError, MidHandshake};
+use tokio_tungstenite::tungstenite::protocol::WebSocketConfig;
+use tokio_tungstenite::tungstenite::{self, Message, WebSocket, accept_with_config};
+
+use super::super::load::BODY;
+use super::super::sessions::{Frame, READ_BUFFER_BYTES};
+
+/// The conversation in which every session is.
+pub(crate) const EVERYBODY: &str = "everybody";
+/// Pads an event to the length of a `message.new` of Hearth.
+const ENVELOPE_BYTES: usize = 250;
+/// As an edge's.
+const BACKLOG: i32 = 4_096;
+const LISTENER: Token = Token(usize::MAX - 1);
+const STDIN: Token = Token(usize::MAX - 2);
+
+#[derive(clap::Args, Debug)]
+pub(crate) struct Options {
+    /// Where its log is, a file without a name
+    #[arg(long)]
+    dir: PathBuf,
+    #[arg(long)]
+    tls: bool,
+}
+
+/// Its first line.
+#[derive(Serialize, Deserialize)]
+pub(super) struct Ready {
+    pub(super) url: String,
+    /// PEM; it vouches for itself.
+    pub(super) certificate: Option<String>,
+}
+
+trait Stream: Read + Write {}
+impl<T: Read + Write> Stream for T {}
+
+type Handshake = ServerHandshake<Box<dyn Stream>, NoCallback>;
+type Socket = WebSocket<Box<dyn Stream>>;
+
+enum Connection {
+    Upgrading(Box<MidHandshake<Handshake>>),
+    Open(Box<Socket>),
+    Closed,
+}
+
+struct Server {
+    poll: Poll,
+    tls: Option<Arc<ServerConfig>>,
+    connections: Vec<Connection>,
+    log: File,
+    /// What waits for the next sync: its bytes, and the acks by connection.
+    batch: Vec<u8>,
+    acks: Vec<(usize, Message)>,
+}
+
+/// Serves until its stdin closes.
+pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
+    let socket = socket2::Socket::new(socket2::Domain::IPV4, socket2::Type::STREAM, None)?;
+    socket.bind(&SocketAddr::from((Ipv4Addr::LOCALHOST, 0)).into())?;
+    socket.listen(BACKLOG)?;
+    socket.set_nonblocking(true)?;
+    let mut listener = TcpListener::from_std(socket.into());
+    let (tls, certificate) = options.tls.then(self_signed).transpose()?.unzip();
+    let (poll, log) = (Poll::new()?, tempfile::tempfile_in(&options.dir)?);
+    poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
+    poll.registry().register(&mut mio::unix::SourceFd(&0), STDIN, Interest::READABLE)?;
+    let url = format!("http{}://{}", if options.tls { "s" } else { "" }, listener.local_addr()?);
+    out::json(&Ready { url, certificate })?;
+    let (connections, batch, acks) = Default::default();
+    let mut server = Server { poll, tls, connections, log, batch, acks };
+    let mut events = Events::with_capacity(1_024);
+    loop {
+        match server.poll.poll(&mut events, None) {
+            Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+            polled => polled?,
+        }
+        for event in &events {
+            match event.token() {
+                STDIN => return Ok(()),
+                LISTENER => server.accept(&listener)?,
+                Token(at) => server.serve(at),
+            }
+        }
+        server.commit()?;
+    }
+}
+
+/// P-256, as the certificate of a local edge.
+/// With its certificate, as PEM.
+pub(crate) fn self_signed() -> anyhow::Result<(Arc<ServerConfig>, String)> {
+    let made = rcgen::generate_simple_self_signed([Ipv4Addr::LOCALHOST.to_string()])?;
+    let key = PrivatePkcs8KeyDer::from(made.signing_key.serialize_der());
+    let config =
+        ServerConfig::builder_with_provider(rustls::crypto::ring::default_provider().into())
+            .with_safe_default_protocol_versions()?
+            .with_no_client_auth()
+            .with_single_cert(vec![made.cert.der().clone()], key.into())?;
+    Ok((Arc::new(config), made.cert.pem()))
+}
+
+impl Server {
+    fn accept(&mut self, listener: &TcpListener) -> anyhow::Result<()> {
+        loop {
+            let mut stream = match listener.accept() {
+                Err(error) if error.kind() == ErrorKind::WouldBlock => return Ok(()),
+                accepted => accepted?.0,
+            };
+            stream.set_nodelay(true)?;
+            let (at, both) = (self.connections.len(), Interest::READABLE | Interest::WRITABLE);
+            self.poll.registry().register(&mut stream, Token(at), both)?;
+            let stream: Box<dyn Stream> = match &self.tls {
+                Some(tls) => {
+                    Box::new(StreamOwned::new(ServerConnection::new(tls.clone())?, stream))
+                }
+                None => Box::new(stream),
+            };
+            let config = WebSocketConfig::default().read_buffer_size(READ_BUFFER_BYTES);
+            self.connections.push(upgraded(accept_with_config(stream, Some(config))));
+        }
+    }
+
+    fn serve(&mut self, at: usize) {
+        let connection = match std::mem::replace(&mut self.connections[at], Connection::Closed) {
+            Connection::Upgrading(handshake) => upgraded(handshake.handshake()),
+            other @ (Connection::Open(_) | Connection::Closed) => other,
+        };
+        self.connections[at] = connection;
+        while let Connection::Open(socket) = &mut self.connections[at] {
+            match socket.read() {
+                Ok(Message::Text(text)) => self.answer(at, &text),
+                Ok(_) => {}
+                Err(tungstenite::Error::Io(error)) if error.kind() == ErrorKind::WouldBlock => {
+                    // The rest of a write that found the socket full; a failure shows in a read.
+                    let _ = socket.flush();
+                    return;
+                }
+                Err(_) => self.connections[at] = Connection::Closed,
+            }
+        }
+    }
+
+    fn answer(&mut self, at: usize, text: &str) {
+        let Ok(frame) = serde_json::from_str::<Frame<'_>>(text) else { return };
+        let id = frame.client_msg_id.or(frame.id).unwrap_or_default();
+        let ack = Message::text(format!(r#"{{"type":"message.ack","re":"{id}"}}"#));
+        match (frame.kind, frame.conversation_id) {
+            ("message.send", Some(EVERYBODY)) => {
+                let event = Message::text(format!(
+                    r#"{{"type":"message.new","client_msg_id":"{id}","payload":{{"body":"{BODY}{:ENVELOPE_BYTES$}"}}}}"#,
+                    ""
+                ));
+                self.connections[at].send(ack);
+                self.connections.iter_mut().for_each(|connection| connection.send(event.clone()));
+            }
+            ("message.send", _) => {
+                self.batch.extend(text.as_bytes());
+                self.acks.push((at, ack));
+            }
+            _ => self.connections[at].send(ack),
+        }
+    }
+
+    fn commit(&mut self) -> io::Result<()> {
+        if !self.batch.is_empty() {
+            self.log.write_all(&self.batch)?;
+            self.log.sync_data()?;
+            self.batch.clear();
+            self.acks.drain(..).for_each(|(at, ack)| self.connections[at].send(ack));
+        }
+        Ok(())
+    }
+}
+
+impl Connection {
+    fn send(&mut self, message: Message) {
+        if let Self::Open(socket) = self {
+            // What does not fit waits in the socket's buffer; a failure shows in the next read.
+            let _ = socket.send(message);
+        }
+    }
+}
+
+fn upgraded(attempt: Result<Socket, HandshakeError<Handshake>>) -> Connection {
+    match attempt {
+        Ok(socket) => {
+            let mut connection = Connection::Open(Box::new(socket));
+            connection
+                .send(r#"{"type":"hello","payload":{"region":"control","resume":""}}"#.into());
+            connection
+        }
+        Err(HandshakeError::Interrupted(handshake)) => Connection::Upgrading(Box::new(handshake)),
+        Err(HandshakeError::Failure(_)) => Connection::Closed,
+    }
+}

@@ -1,0 +1,322 @@
+//! `failover`: a home is lost in the middle of an open loop. Writers and readers are in the other
+//! regions. The control is the same load before the loss.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
+
+use anyhow::{Context as _, bail, ensure};
+use cli_io::interrupt::Interrupts;
+use control_api::RegionState;
+use control_api::client::Control;
+use serde_json::json;
+use wire::{ConversationId, Durability};
+
+use super::admin::{Admins, Event};
+use super::load::{Flow, Load, Pace, Sample, Sends};
+use super::options::{Failover, How};
+use super::report::{Column, Plot, Report};
+use super::samples::{Samples, ratio};
+use super::sessions::{Login, Role, Sessions};
+use super::target::{Group, Target, Tenant};
+use super::{Run, doubts};
+
+const RATE: f64 = 100.0;
+const SECONDS: f64 = 16.0;
+/// An edge takes 64 unanswered frames of a session. At this rate a pause of 12 s fits into them.
+const RATE_PER_SENDER: f64 = 5.0;
+const WARM_UP: Duration = Duration::from_secs(2);
+/// Enough to meet most shards of the home.
+const GROUPS: usize = 8;
+/// Nodes record their events once a second at most, and a console asks for them as often.
+const TIMELINE_LAG: Duration = Duration::from_millis(1_200);
+const TIMELINE_LOOKS: usize = 8;
+/// Of the plots.
+const BUCKET_S: f64 = 0.25;
+
+const COLUMNS: &[Column] = &[
+    ("from", "from"),
+    ("home", "home"),
+    ("pause_ms", "pause ms"),
+    ("detection_ms", "detection"),
+    ("claim_ms", "claim"),
+    ("edge_ms", "edge hears"),
+    ("ratio_p50", "ratio"),
+    ("p50_ms", "p50 after"),
+    ("control_p50_ms", "p50 before"),
+    ("n", "n"),
+    ("lost", "lost"),
+];
+
+/// A region of the user's own mesh that the run takes away.
+pub(super) struct Outage {
+    dir: PathBuf,
+    region: String,
+}
+
+impl Outage {
+    /// None for a mesh that ends with the run, and for a move: nothing is to be restored then.
+    ///
+    /// # Errors
+    /// When a region is not up: somebody has taken it out, and it is not ours to bring back.
+    async fn plan(
+        target: &Target,
+        dir: &Path,
+        region: &str,
+        how: How,
+    ) -> anyhow::Result<Option<Self>> {
+        let regions = Control::open(dir)?.regions().await?;
+        if let Some(out) = regions.iter().find(|it| it.state != RegionState::Up) {
+            bail!("{} is {}; failover needs all regions up", out.name, out.state);
+        }
+        let outage = || Self { dir: dir.to_owned(), region: region.to_owned() };
+        Ok((how != How::Move && !target.is_own()).then(outage))
+    }
+
+    pub(super) async fn restore(
+        self,
+        run: &Run<'_>,
+        interrupts: &mut Interrupts,
+    ) -> anyhow::Result<()> {
+        let Self { dir, region } = self;
+        run.progress.step(&format!("restoring {region}"));
+        let restoring = async { Control::open(&dir)?.change_region(&region, "restore").await };
+        let restored = tokio::select! {
+            restored = restoring => restored.map(drop),
+            signal = interrupts.next() => Err(signal.into()),
+        };
+        restored
+            .with_context(|| format!("{region} may still be out: `hearth region restore {region}`"))
+    }
+}
+
+/// An ack. Seconds since the loss; before it they are negative.
+struct Acked {
+    from: usize,
+    due_s: f64,
+    took: Duration,
+}
+
+impl Acked {
+    fn at_s(&self) -> f64 {
+        self.due_s + self.took.as_secs_f64()
+    }
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &Failover,
+    target: &Target,
+    report: &mut Report,
+    outage: &mut Option<Outage>,
+) -> anyhow::Result<()> {
+    let tenant = target.tenant();
+    let local = target
+        .local
+        .as_ref()
+        .context("failover takes a region away, and does so only on this machine")?;
+    ensure!(
+        tenant.strongest() == Durability::MultiRegion,
+        "failover needs a zone of three regions"
+    );
+    let named = |name| tenant.regions.iter().position(|region| region.name == name);
+    let home =
+        options.region.as_deref().map_or(Some(0), named).context("the zone has no such region")?;
+    let others: Vec<_> = (0..tenant.regions.len()).filter(|region| *region != home).collect();
+    let (rate, duration) = (run.common.rate.unwrap_or(RATE), run.common.duration_or(SECONDS));
+    let needed = tenant.senders_for(rate).max((rate / RATE_PER_SENDER) as usize);
+    let senders = run.common.senders_or(needed).next_multiple_of(others.len());
+    let receivers = run.common.receivers_or(1).next_multiple_of(others.len());
+    let how = format!("{:?}", options.how).to_lowercase();
+    report.load(
+        json!({"how": how, "rate": rate, "seconds": duration.as_secs_f64(), "senders": senders}),
+    );
+
+    let (control, name) = (Control::open(&local.dir)?, &tenant.regions[home].name);
+    let planned = Outage::plan(target, &local.dir, name, options.how).await?;
+
+    run.progress.step("making groups and sessions");
+    let region_of = |user: usize| others[user % others.len()];
+    let logins: Vec<_> =
+        (0..senders + receivers).map(|it| tenant.login(it, region_of(it))).collect();
+    let (ids, mut sessions, flows) = stage(tenant, home, &logins, senders).await?;
+
+    let load = Load {
+        name: "failover",
+        flows: &flows,
+        pace: Pace::Open { rate },
+        warm_up: WARM_UP,
+        duration,
+    };
+    let losing = async {
+        run.stop.run_until_cancelled(tokio::time::sleep(WARM_UP + duration / 4)).await?;
+        *outage = planned;
+        let at = (Instant::now(), tasks::clock::unix_ms());
+        let next = &tenant.regions[others[0]].name;
+        Some(lose(&control, options.how, name, &ids, next).await.map(|()| at))
+    };
+    let mut samples = Vec::new();
+    let keep = |sample: Sample| samples.extend(sample.receiver.is_none().then_some(sample));
+    let (outcome, lost) = tokio::join!(load.run(run, &mut sessions, keep), losing);
+    let Some((lost_at, lost_ms)) = lost.transpose()? else { return Ok(()) };
+
+    let acked = samples.iter().map(|&Sample { flow, due, took, .. }| {
+        let due_s =
+            (due.max(lost_at) - lost_at).as_secs_f64() - (lost_at - due.min(lost_at)).as_secs_f64();
+        Acked { from: region_of(flows[flow].session), due_s, took }
+    });
+    let acked: Vec<_> = acked.collect();
+    let parts = match options.how {
+        How::Kill => Parts::wait_for(&target.admins, name, &ids, lost_ms).await,
+        // A planned change goes shard by shard: it has no moments that all of them share.
+        How::Drain | How::Move => Parts::default(),
+    };
+    report.check("failover", &outcome);
+    for &from in &others {
+        row(report, tenant, (from, home), &acked, parts, outcome.incomplete);
+    }
+    report.note("The pause is the longest wait for an ack. Its parts end when the successor gives up the region's cores, when the last shard is claimed (seen within 100 ms), and with the ack.");
+    report.note("The ratio is p50 after the pause over p50 before it: the successor is elsewhere, and so is its quorum.");
+    timeline(report, &acked, parts, &how);
+    Ok(())
+}
+
+/// Groups at this home, and sessions of which the first ones write into all groups.
+async fn stage(
+    tenant: &Tenant,
+    home: usize,
+    logins: &[Login],
+    senders: usize,
+) -> anyhow::Result<(Vec<ConversationId>, Sessions, Vec<Flow>)> {
+    let (durability, receivers) = (Durability::MultiRegion, logins.len() - senders);
+    let group = |_| Group { home, durability, owner: 0, members: 0..logins.len() };
+    let ids = tenant.groups(&(0..GROUPS).map(group).collect::<Vec<_>>()).await?;
+    let mut sessions = Sessions::new();
+    sessions.open(&tenant.trust, &logins[..senders], Role::Sender).await?;
+    sessions.open(&tenant.trust, &logins[senders..], Role::Receiver).await?;
+    // Senders and groups both take turns, so that no shard is without a send for long.
+    let flow = |n: usize| {
+        let sends = Sends::Messages(ids[(n + n / senders) % GROUPS].to_string());
+        Flow { session: n % senders, sends, receivers }
+    };
+    let flows = (0..GROUPS * senders).map(flow).collect();
+    Ok((ids, sessions, flows))
+}
+
+async fn lose(
+    control: &Control,
+    how: How,
+    region: &str,
+    conversations: &[ConversationId],
+    next: &str,
+) -> anyhow::Result<()> {
+    match how {
+        How::Kill => control.change_region(region, "kill").await.map(drop),
+        How::Drain => control.change_region(region, "drain").await.map(drop),
+        How::Move => {
+            let moves = conversations.iter().map(|id| control.move_conversation(id, next));
+            futures_util::future::try_join_all(moves).await.map(drop)
+        }
+    }
+}
+
+/// Milliseconds since the loss.
+#[derive(Clone, Copy, Default)]
+struct Parts {
+    /// The last claimant had given up the region's cores.
+    detected: Option<f64>,
+    /// The last shard of the load had a new owner.
+    claimed: Option<f64>,
+}
+
+impl Parts {
+    /// The timeline lags, and a load may end with the first ack after the pause.
+    async fn wait_for(
+        admins: &Admins,
+        region: &str,
+        conversations: &[ConversationId],
+        lost_ms: u64,
+    ) -> Self {
+        for _ in 0..TIMELINE_LOOKS {
+            tokio::time::sleep(TIMELINE_LAG).await;
+            let events = admins.events_since(lost_ms).await.unwrap_or_default();
+            let parts = Self::of(&events, region, conversations, lost_ms);
+            if parts.claimed.is_some() {
+                return parts;
+            }
+        }
+        Self::default()
+    }
+
+    fn of(events: &[Event], region: &str, conversations: &[ConversationId], lost_ms: u64) -> Self {
+        let shards: Vec<_> = conversations.iter().map(|id| Some(id.shard.to_string())).collect();
+        let mut claims =
+            events.iter().filter(|it| it.kind == "shard.claimed" && shards.contains(&it.shard));
+        let claim = claims.next_back();
+        // It claims when the cores are dead; the region's edges may be given up later.
+        let detection = events.iter().rfind(|it| {
+            let is_before =
+                claim.is_some_and(|claim| claim.node == it.node && it.at_ms <= claim.at_ms);
+            is_before && it.kind == "node.down" && it.region.as_deref() == Some(region)
+        });
+        let since = |event: &Event| (event.at_ms - lost_ms) as f64;
+        Self { detected: detection.map(since), claimed: claim.map(since) }
+    }
+}
+
+fn row(
+    report: &mut Report,
+    tenant: &Tenant,
+    (from, home): (usize, usize),
+    acked: &[Acked],
+    Parts { detected, claimed }: Parts,
+    lost: usize,
+) {
+    let theirs = || acked.iter().filter(|ack| ack.from == from);
+    let longest = theirs().filter(|ack| ack.at_s() > 0.0).max_by_key(|ack| ack.took);
+    let resumed_s = longest.map_or(f64::INFINITY, Acked::at_s);
+    let (mut before, mut after) = (Samples::default(), Samples::default());
+    theirs().filter(|ack| ack.at_s() < 0.0).for_each(|ack| before.record(ack.took));
+    theirs().filter(|ack| ack.due_s > resumed_s).for_each(|ack| after.record(ack.took));
+    let few = doubts::of_samples(before.len().min(after.len()));
+    report.doubt(few.map(|few| format!("before or after the pause, {few}")));
+    let pause_ms = longest.map(|ack| ack.took.as_secs_f64() * 1e3);
+    // The claim is seen up to a look later than it happened, and so perhaps after the ack.
+    let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));
+    let row = json!({
+        "from": tenant.regions[from].name, "home": tenant.regions[home].name,
+        "durability": Durability::MultiRegion, "n": theirs().count(), "lost": lost,
+        "pause_ms": pause_ms, "detection_ms": detected,
+        "claim_ms": claimed.map(|ms| (ms - detected.unwrap_or(0.0)).max(0.0)),
+        "edge_ms": claimed.filter(|_| longest.is_some()).map(|ms| resumed_s * 1e3 - ms),
+        "p50_ms": after.p50(), "control_p50_ms": before.p50(),
+        "ratio_p50": ratio(after.p50(), before.p50()),
+    });
+    report.row(COLUMNS, row);
+}
+
+fn timeline(report: &mut Report, acked: &[Acked], parts: Parts, how: &str) {
+    let bucket = |seconds: f64| (seconds / BUCKET_S).floor() as i64;
+    let (mut longest, mut counts) = (BTreeMap::<i64, f64>::new(), BTreeMap::<i64, f64>::new());
+    for ack in acked {
+        let ms = longest.entry(bucket(ack.due_s)).or_default();
+        *ms = ms.max(ack.took.as_secs_f64() * 1e3);
+        *counts.entry(bucket(ack.at_s())).or_default() += 1.0 / BUCKET_S;
+    }
+    let middle = |bucket: i64| (bucket as f64 + 0.5) * BUCKET_S;
+    // The first bucket is only partly filled.
+    let rates =
+        longest.keys().skip(1).map(|at| (middle(*at), counts.get(at).copied().unwrap_or(0.0)));
+    let since = format!("seconds since the {how}");
+    let plots = [
+        Plot::new("Send to ack, by the time of the send", &since, "ms")
+            .line("the longest", longest.iter().map(|(at, ms)| (middle(*at), *ms)).collect()),
+        Plot::new("Acks a second", &since, "a second").line("acked", rates.collect()),
+    ];
+    let marks = [(how, Some(0.0)), ("detected", parts.detected), ("claimed", parts.claimed)];
+    for mut plot in plots {
+        plot.marks
+            .extend(marks.iter().filter_map(|(name, ms)| Some(((*name).into(), (*ms)? / 1e3))));
+        report.plots.push(plot);
+    }
+}

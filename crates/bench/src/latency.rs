@@ -1,0 +1,253 @@
+//! `latency`: send to ack and send to deliver, for every way through the mesh.
+//!
+//! There is a group for each home, class and fence. Senders of every region write into all of them
+//! in turn, in one open loop, so every cell sees the same load and the same noise.
+
+use std::collections::BTreeMap;
+use std::hash::{BuildHasher as _, RandomState};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use control_api::client::Control;
+use serde_json::json;
+use wire::{ConversationId, Durability};
+
+use super::admin::Traffic;
+use super::load::{Flow, Load, Pace, Sends};
+use super::options::Latency;
+use super::path::{Path, Survey};
+use super::report::{Column, Matrix, Plot, Report};
+use super::samples::{Samples, ratio};
+use super::sessions::{Role, Sessions};
+use super::target::{Group, Target, Tenant};
+use super::{Run, doubts};
+
+const RATE: f64 = 200.0;
+const SECONDS: f64 = 30.0;
+/// Every way is taken a few times: links open, and owners load the conversation.
+const WARM_UP: Duration = Duration::from_secs(3);
+/// Sends before their order repeats.
+const SHUFFLED: usize = 8_192;
+
+const COLUMNS: &[Column] = &[
+    ("fence", "fence"),
+    ("durability", "durability"),
+    ("home", "home"),
+    ("from", "from"),
+    ("to", "to"),
+    ("ratio_p50", "ratio"),
+    ("control_p50_ms", "control"),
+    ("p50_ms", "p50"),
+    ("p99_ms", "p99"),
+    ("p999_ms", "p99.9"),
+    ("n", "n"),
+    ("ack_ratio_p50", "ack ratio"),
+    ("ack_p50_ms", "ack p50"),
+    ("ack_p99_ms", "ack p99"),
+];
+
+/// From a sender's region to a group.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Way {
+    tenant: usize,
+    durability: Durability,
+    home: usize,
+    from: usize,
+}
+
+struct Times {
+    ack: Samples,
+    /// By the receiver's region.
+    deliver: Vec<Samples>,
+}
+
+#[derive(Default)]
+struct Stage {
+    flows: Vec<Flow>,
+    /// Of each flow.
+    ways: Vec<Way>,
+    /// Of each session.
+    regions: Vec<usize>,
+    /// Each group, and its home.
+    groups: Vec<(ConversationId, usize)>,
+}
+
+pub(super) async fn run(
+    run: &Run<'_>,
+    options: &Latency,
+    target: &Target,
+    report: &mut Report,
+) -> anyhow::Result<()> {
+    let (first, tenants) = (target.tenant(), target.tenants.len() as f64);
+    let regions = first.regions.len();
+    let needed = first.senders_for(run.common.rate.unwrap_or(RATE) / tenants);
+    let senders = run.common.senders_or(needed).next_multiple_of(regions);
+    let receivers = run.common.receivers_or(1).next_multiple_of(regions);
+    let rate = run.common.rate.unwrap_or(RATE.min(first.rate_of(senders) * tenants));
+    let duration = run.common.duration_or(SECONDS);
+    report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "senders": senders, "receivers": receivers}));
+
+    run.progress.step("making groups and sessions");
+    let (mut sessions, mut stage) = (Sessions::new(), Stage::default());
+    for (at, tenant) in target.tenants.iter().enumerate() {
+        stage.add(at, tenant, &mut sessions, senders, receivers).await?;
+    }
+    if options.reloaded {
+        stage.reload(run, target, &mut sessions).await?;
+    } else {
+        report.note("The groups are new. For groups that their owner has loaded from the store, see --reloaded.");
+    }
+    stage.shuffle();
+    let survey = Survey::new(target, 0..regions).await?;
+    let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
+
+    let empty = || Times { ack: Samples::default(), deliver: vec![Samples::default(); regions] };
+    let mut times: BTreeMap<_, _> = stage.ways.iter().map(|way| (*way, empty())).collect();
+    let (pace, traffic) = (Pace::Open { rate }, target.admins.traffic().await);
+    let load = Load { name: "latency", flows: &stage.flows, pace, warm_up: WARM_UP, duration };
+    let outcome = load.run(run, &mut sessions, |sample| {
+        let times = times.get_mut(&stage.ways[sample.flow]).expect("every way has its times");
+        match sample.receiver {
+            Some(session) => times.deliver[stage.regions[session]].record(sample.took),
+            None => times.ack.record(sample.took),
+        }
+    });
+    let outcome = outcome.await;
+    let traffic = Traffic::each(target.admins.traffic().await, traffic, outcome.sent);
+    let after = survey.measure(run, &mut sessions).await;
+
+    report.control_spread(after.as_ref().map(|after| before.spread(after)));
+    report.check("latency", &outcome);
+    report.doubt(times.values().map(|times| times.ack.len()).min().and_then(doubts::of_samples));
+    report.note(survey.note());
+    if first.strongest() == Durability::Region {
+        report.note(
+            "There are no multi-region rows: they need the edges of three regions of one zone.",
+        );
+    }
+    report.note("Times are milliseconds. A ratio is p50 over the control: the way, and one commit. In a row of fewer than 1,000 samples, p99.9 is the maximum.");
+    if let Some(Traffic { crossings, .. }) = traffic {
+        let least = regions - 1;
+        report.note(format!(
+            "The feed took a message to another region {crossings:.2} times; {least} is the least."
+        ));
+    }
+    rows(report, target, &after.map_or(before.clone(), |after| before.min(&after)), &times);
+    figures(report, target, &times);
+    Ok(())
+}
+
+impl Stage {
+    /// The groups, sessions and flows of one tenant.
+    async fn add(
+        &mut self,
+        at: usize,
+        tenant: &Tenant,
+        sessions: &mut Sessions,
+        senders: usize,
+        receivers: usize,
+    ) -> anyhow::Result<()> {
+        let members = 0..senders + receivers;
+        let mut groups = Vec::new();
+        for &durability in tenant.durabilities() {
+            let group = |home| Group { home, durability, owner: home, members: members.clone() };
+            groups.extend((0..tenant.regions.len()).map(group));
+        }
+        let ids = tenant.groups(&groups).await?;
+        let sending =
+            sessions.open(&tenant.trust, &tenant.logins(0..senders), Role::Sender).await?;
+        sessions.open(&tenant.trust, &tenant.logins(senders..members.end), Role::Receiver).await?;
+        self.regions.extend(members.map(|user| tenant.region_of(user)));
+        for (&Group { home, durability, .. }, id) in groups.iter().zip(ids) {
+            self.groups.push((id, home));
+            for session in sending.clone() {
+                self.flows.push(Flow {
+                    session,
+                    sends: Sends::Messages(id.to_string()),
+                    receivers,
+                });
+                self.ways.push(Way { tenant: at, durability, home, from: self.regions[session] });
+            }
+        }
+        Ok(())
+    }
+
+    /// Gives each group a past, and moves it away and back.
+    async fn reload(
+        &self,
+        run: &Run<'_>,
+        target: &Target,
+        sessions: &mut Sessions,
+    ) -> anyhow::Result<()> {
+        let regions = &target.tenant().regions;
+        let local = target.local.as_ref().filter(|_| regions.len() > 1);
+        let control = Control::open(&local.context("--reloaded needs a second region")?.dir)?;
+        let (name, none) = ("writing into each group", Duration::ZERO);
+        let load =
+            Load { name, flows: &self.flows, pace: Pace::Once, warm_up: none, duration: none };
+        load.run(run, sessions, drop).await;
+        run.progress.step("moving each group away and back");
+        let moves = self.groups.iter().map(async |(id, home)| {
+            control.move_conversation(id, &regions[(home + 1) % regions.len()].name).await?;
+            control.move_conversation(id, &regions[*home].name).await
+        });
+        futures_util::future::try_join_all(moves).await.map(drop)
+    }
+
+    /// Repeats the flows, each round in another order. In a fixed order some ways would always reach
+    /// their shard just after another's commit began, and others never.
+    fn shuffle(&mut self) {
+        let rounds = SHUFFLED.div_ceil(self.flows.len());
+        let mut order: Vec<_> = (0..rounds).flat_map(|_| 0..self.flows.len()).collect();
+        let (mut turns, random) = (BTreeMap::<Way, usize>::new(), RandomState::new());
+        // Every way has its turn before any has a second one.
+        order.sort_by_cached_key(|&flow| {
+            let turn = *turns.entry(self.ways[flow]).and_modify(|turn| *turn += 1).or_default();
+            (turn, random.hash_one((turn, flow)))
+        });
+        let taken = order.into_iter().map(|flow| (self.ways[flow], self.flows[flow].clone()));
+        (self.ways, self.flows) = taken.unzip();
+    }
+}
+
+fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Way, Times>) {
+    let mut matrices = BTreeMap::new();
+    for (&Way { tenant: at, durability, home, from }, Times { ack, deliver }) in times {
+        let tenant = &target.tenants[at];
+        let name = |region: usize| tenant.regions[region].name.as_str();
+        let commit = path.commit(home, durability, tenant.is_leased);
+        let control = |to| Some(path.one_way(from, home, to) + commit);
+        let matrix = matrices.entry((at, durability, home)).or_insert_with(|| {
+            let title = format!("home {}, {durability}, fence {}", name(home), tenant.fence());
+            Matrix::new(title, tenant)
+        });
+        for (to, deliver) in deliver.iter().enumerate() {
+            matrix.set(from, to, deliver.p50(), control(to));
+            let row = json!({
+                "from": name(from), "to": name(to), "home": name(home),
+                "durability": durability, "fence": tenant.fence(), "n": deliver.len(),
+                "p50_ms": deliver.p50(), "p99_ms": deliver.p99(), "p999_ms": deliver.at(0.999),
+                "control_p50_ms": control(to), "ratio_p50": ratio(deliver.p50(), control(to)),
+                "ack_p50_ms": ack.p50(), "ack_p99_ms": ack.p99(), "ack_p999_ms": ack.at(0.999),
+                "ack_control_p50_ms": control(from), "ack_ratio_p50": ratio(ack.p50(), control(from)),
+            });
+            report.row(COLUMNS, row);
+        }
+    }
+    report.matrices.extend(matrices.into_values());
+}
+
+/// The percentiles of each class and fence, over all ways.
+fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Way, Times>) {
+    let mut merged = BTreeMap::<_, [Samples; 2]>::new();
+    for (way, times) in times {
+        let name = format!("{}, fence {}", way.durability, target.tenants[way.tenant].fence());
+        let [deliver, ack] = merged.entry(name).or_default();
+        times.deliver.iter().for_each(|samples| deliver.add(samples));
+        ack.add(&times.ack);
+    }
+    for (at, title) in ["Send to deliver, all ways", "Send to ack, all ways"].iter().enumerate() {
+        let curves = merged.iter().map(|(name, both)| (name.as_str(), &both[at]));
+        report.plots.push(Plot::of_percentiles(title, curves));
+    }
+}

@@ -1,0 +1,217 @@
+//! `hearth bench`: a mesh measured from outside, each figure beside a control of the same run.
+//!
+//! | module | in the order of a run |
+//! |---|---|
+//! | [`options`] | what to measure, and where |
+//! | [`target`] | the mesh: the local one, a deployment, or one that is started for this run |
+//! | [`sessions`], [`pacer`], [`load`] | the generator: bare WebSockets, in an open or a closed loop |
+//! | [`control`], [`path`] | the controls: a bare server, and the round trips of the way |
+//! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
+//! | [`controls`] | the parts of the way alone, without a mesh |
+//! | [`crowd`] | the many sessions of `idle` and `storm` |
+//! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
+//! | [`doubts`] | when a run is not to be trusted |
+//! | [`progress`], [`report`] | what is shown during a run, and after it |
+//!
+//! The crate also implements two related commands: [`replay`] and [`capacity`].
+
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
+mod admin;
+pub mod capacity;
+mod control;
+mod controls;
+mod crowd;
+mod doubts;
+mod failover;
+mod fanout;
+mod history;
+mod idle;
+mod latency;
+mod load;
+mod options;
+mod pacer;
+mod path;
+mod presence;
+mod progress;
+pub mod replay;
+mod report;
+mod samples;
+mod sessions;
+mod storm;
+mod target;
+mod throughput;
+mod usage;
+
+use std::time::Duration;
+
+use anyhow::Context as _;
+use cli_io::interrupt::{Interrupted, Interrupts};
+use cli_io::out;
+use tokio::runtime::Handle;
+use tokio_util::sync::CancellationToken;
+
+pub use self::options::Options;
+use self::options::{Bench, Command, Common, Controls, Output};
+use self::progress::Progress;
+use self::report::Report;
+use self::target::Source;
+use self::usage::Ticks;
+
+/// After Ctrl-C a benchmark has this long to put its figures into the report.
+const WIND_UP: Duration = Duration::from_secs(3);
+
+/// What every benchmark works with.
+struct Run<'a> {
+    common: &'a Common,
+    progress: Progress,
+    /// Cancelled by Ctrl-C: loads end, and their figures so far are reported.
+    stop: CancellationToken,
+}
+
+impl Run<'_> {
+    /// The same run, for loads that are too small to be shown.
+    fn quietly(&self) -> Self {
+        Self { common: self.common, progress: Progress::none(), stop: self.stop.clone() }
+    }
+}
+
+/// Measures and reports. `commit` identifies this build in the report.
+///
+/// # Errors
+/// When the mesh cannot be reached or refuses the set-up, or the report cannot be written. A run
+/// that is not to be trusted is no error: its report says so.
+pub fn run(options: Options, commit: &str) -> anyhow::Result<()> {
+    // One thread, so that the generator takes one core at most and its saturation is one number.
+    let runtime = || tokio::runtime::Builder::new_current_thread().enable_all().build();
+    match options.command {
+        Command::BareServer(options) => control::server::run(&options),
+        Command::Controls(options) => {
+            let mut far = tokio::runtime::Builder::new_multi_thread();
+            let far = far.worker_threads(1).enable_all().build()?;
+            runtime()?.block_on(Box::pin(measure_controls(&options, far.handle(), commit)))
+        }
+        Command::Bench(bench) => {
+            let runtime = runtime()?;
+            let outcome = runtime.block_on(Box::pin(measure_and_report(&bench, commit)));
+            runtime.shutdown_background();
+            outcome
+        }
+    }
+}
+
+/// Finds out before the minutes of a run whether its report can be written, and listens for Ctrl-C.
+fn prepare(output: &Output) -> anyhow::Result<Interrupts> {
+    if let Some(file) = &output.report {
+        let folder = file.parent().filter(|folder| !folder.as_os_str().is_empty());
+        tempfile::tempfile_in(folder.unwrap_or(".".as_ref()))
+            .with_context(|| format!("cannot write {}", file.display()))?;
+    }
+    Ok(Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup])?)
+}
+
+async fn measure_controls(options: &Controls, far: &Handle, commit: &str) -> anyhow::Result<()> {
+    let mut interrupts = prepare(&options.output)?;
+    let (mut report, progress) = (Report::new("controls", commit), Progress::new());
+    let duration = Duration::from_secs_f64(options.seconds);
+    let outcome = tokio::select! {
+        outcome = controls::run(far, duration, &progress, &mut report) => outcome,
+        signal = interrupts.next() => Err(signal.into()),
+    };
+    progress.finish();
+    report.doubt(outcome.as_ref().err().map(unfinished));
+    write(&options.output, &report).and(outcome)
+}
+
+fn unfinished(error: &anyhow::Error) -> String {
+    format!("the run did not finish: {error:#}")
+}
+
+async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
+    let common = bench.common();
+    let mut interrupts = prepare(&common.output)?;
+    let run = Run { common, progress: Progress::new(), stop: CancellationToken::new() };
+    let mut report = Report::new(bench.name(), commit);
+    let mut outage = None;
+    let outcome = {
+        let mut measuring = Box::pin(measure(bench, &run, &mut report, &mut outage));
+        tokio::select! {
+            outcome = &mut measuring => outcome,
+            signal = interrupts.next() => {
+                run.stop.cancel();
+                // The signal is the reason for whatever fails now.
+                let _ = tokio::time::timeout(WIND_UP, measuring).await;
+                Err(signal.into())
+            }
+        }
+    };
+    let restored = match outage {
+        Some(outage) => outage.restore(&run, &mut interrupts).await,
+        None => Ok(()),
+    };
+    run.progress.finish();
+    if let Err(error) = &outcome {
+        // Only one error is returned, and this one must not be lost.
+        restored.as_ref().err().into_iter().for_each(out::complain);
+        if report.is_empty() && !error.is::<Interrupted>() {
+            return outcome;
+        }
+        report.doubt(Some(unfinished(error)));
+    }
+    report.doubt(doubts::of_memory(usage::machine_memory()));
+    write(&common.output, &report)?;
+    outcome.and(restored)
+}
+
+async fn measure(
+    bench: &Bench,
+    run: &Run<'_>,
+    report: &mut Report,
+    outage: &mut Option<failover::Outage>,
+) -> anyhow::Result<()> {
+    let source = Source::choose(run.common, bench.needs()).await?;
+    for tls in source.transports() {
+        run.progress.step(source.opening());
+        let target = source.open(tls).await?;
+        report.describe(&target, run.common);
+        let before = Ticks::now(target.pid());
+        match bench {
+            Bench::Latency(options) => latency::run(run, options, &target, report).await?,
+            Bench::Throughput(options) => throughput::run(run, options, &target, report).await?,
+            Bench::Fanout(options) => fanout::run(run, options, &target, report).await?,
+            Bench::Idle(options) => idle::run(run, options, &target, report).await?,
+            Bench::Storm(options) => storm::run(run, options, &target, report).await?,
+            Bench::Presence(_) => presence::run(run, &target, report).await?,
+            Bench::Failover(options) => {
+                failover::run(run, options, &target, report, outage).await?
+            }
+            Bench::History(options) => history::run(run, options, &target, report).await?,
+        }
+        if let Some((now, before)) = Ticks::now(target.pid()).zip(before) {
+            report.other_programs(now.foreign_share(before));
+        }
+    }
+    Ok(())
+}
+
+fn write(output: &Output, report: &Report) -> anyhow::Result<()> {
+    if output.json {
+        out::json(report)?;
+    } else {
+        out::line(report.text())?;
+    }
+    if let Some(file) = &output.report {
+        std::fs::write(file, report.html()?)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+        out::note(format_args!("The report is in {}", file.display()));
+    }
+    Ok(())
+}
+
+/// The parser of an option that is a number within these bounds.
+fn within(min: f64, max: f64) -> impl Fn(&str) -> Result<f64, String> + Clone {
+    move |text| {
+        let number = text.parse().ok().filter(|number| (min..=max).contains(number));
+        number.ok_or_else(|| format!("a number from {min} to {max} is wanted"))
+    }
+}

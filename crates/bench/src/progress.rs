@@ -1,0 +1,52 @@
+//! What a run does now, on stderr: a bar at a terminal, and else a line for each step.
+
+use std::time::Duration;
+
+use cli_io::out;
+use indicatif::{ProgressBar, ProgressStyle};
+
+pub(super) struct Progress {
+    bar: ProgressBar,
+    has_lines: bool,
+}
+
+impl Progress {
+    pub(super) fn new() -> Self {
+        let bar = ProgressBar::new(0);
+        bar.enable_steady_tick(Duration::from_millis(250));
+        Self { has_lines: bar.is_hidden(), bar }
+    }
+
+    /// Shows nothing.
+    pub(super) fn none() -> Self {
+        Self { bar: ProgressBar::hidden(), has_lines: false }
+    }
+
+    /// A step of unknown length begins.
+    pub(super) fn step(&self, name: &str) {
+        self.begin(name, "{elapsed_precise} {spinner} {msg}");
+    }
+
+    /// A step of this length begins.
+    pub(super) fn timed(&self, name: &str, length: Duration) {
+        self.bar.set_length(length.as_millis() as u64);
+        self.bar.set_position(0);
+        self.begin(name, "{elapsed_precise} {bar:30} {msg}");
+    }
+
+    pub(super) fn at(&self, elapsed: Duration) {
+        self.bar.set_position(elapsed.as_millis() as u64);
+    }
+
+    pub(super) fn finish(&self) {
+        self.bar.finish_and_clear();
+    }
+
+    fn begin(&self, name: &str, template: &str) {
+        if self.has_lines {
+            out::note(format_args!("bench: {name}"));
+        }
+        self.bar.set_style(ProgressStyle::with_template(template).expect("a fixed template"));
+        self.bar.set_message(name.to_owned());
+    }
+}

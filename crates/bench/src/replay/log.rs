@@ -1,0 +1,285 @@
+//! IRC logs: `[HH:MM] <nick> text`, and what stands between.
+
+use std::path::Path;
+
+use wire::{UserId, limits};
+
+/// One file.
+#[derive(Debug)]
+pub struct Log {
+    /// As it was named on the command line.
+    pub file: String,
+    /// Its messages, in order; at least one.
+    pub lines: Vec<Line>,
+    /// What is no message.
+    pub skipped: Skipped,
+}
+
+/// One message.
+#[derive(Debug, PartialEq, Eq)]
+pub struct Line {
+    /// Line in the file, from 1.
+    pub number: usize,
+    /// Minutes since midnight before the first message; grows past midnight.
+    pub minute: u64,
+    /// Who.
+    pub author: UserId,
+    /// What, byte for byte.
+    pub text: String,
+}
+
+/// Lines that were not sent, by reason.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize)]
+pub struct Skipped {
+    /// `=== nick has joined`.
+    pub events: u64,
+    /// ` * nick waves`.
+    pub actions: u64,
+    /// A nick and no text.
+    pub empty: u64,
+}
+
+impl std::ops::AddAssign for Skipped {
+    fn add_assign(&mut self, other: Self) {
+        self.events += other.events;
+        self.actions += other.actions;
+        self.empty += other.empty;
+    }
+}
+
+const DAY: u64 = 24 * 60;
+/// What the lines of events begin with, in the logs of common clients and bouncers.
+const EVENTS: [&str; 4] = ["===", "---", "***", "-!-"];
+
+enum Parsed<'a> {
+    Message { minute: u64, author: UserId, text: &'a str },
+    Event,
+    Action,
+    Empty,
+    Blank,
+}
+
+/// Why a line is refused.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+enum Unreadable {
+    #[error("is not `[HH:MM] <nick> text`")]
+    Form,
+    #[error("has a nick that is no user id: it is too long or has control characters")]
+    Nick,
+    #[error("is longer than a message may be, {} bytes", limits::BODY_BYTES)]
+    Length,
+}
+
+impl Log {
+    /// Reads a file.
+    ///
+    /// # Errors
+    /// When it is missing, unreadable, not UTF-8, has a line that is not understood, or holds no
+    /// message.
+    pub fn read(file: &Path) -> anyhow::Result<Self> {
+        let text = cli_io::text::read(file)?;
+        let log = Self::parse(file.display().to_string(), &text)?;
+        if log.lines.is_empty() {
+            anyhow::bail!(
+                "{}: no message in it; lines like `[12:30] <nick> text` are wanted",
+                log.file
+            );
+        }
+        Ok(log)
+    }
+
+    /// A line that is left out would be a message lost without a word: all of them are named before
+    /// anything is sent.
+    pub fn parse(file: String, text: &str) -> anyhow::Result<Self> {
+        let mut log = Self { file, lines: Vec::new(), skipped: Skipped::default() };
+        let (mut midnight, mut last) = (0, 0);
+        let mut unreadable = Vec::new();
+        for (line, number) in text.lines().zip(1..) {
+            match parse(line) {
+                Ok(Parsed::Message { minute, author, text }) => {
+                    // Far back is past midnight; a little back is a clock that was set.
+                    if midnight + minute + DAY / 2 < last {
+                        midnight += DAY;
+                    }
+                    last = last.max(midnight + minute);
+                    log.lines.push(Line { number, minute: last, author, text: text.to_owned() });
+                }
+                Ok(Parsed::Event) => log.skipped.events += 1,
+                Ok(Parsed::Action) => log.skipped.actions += 1,
+                Ok(Parsed::Empty) => log.skipped.empty += 1,
+                Ok(Parsed::Blank) => {}
+                Err(why) => unreadable.push((number, why)),
+            }
+        }
+        match unreadable[..] {
+            [] => Ok(log),
+            [(line, why)] => anyhow::bail!("{}: line {line} {why}", log.file),
+            [(line, why), ..] => {
+                let more = unreadable.len() - 1;
+                anyhow::bail!("{}: line {line} {why} (and {more} more)", log.file)
+            }
+        }
+    }
+}
+
+fn parse(line: &str) -> Result<Parsed<'_>, Unreadable> {
+    let is_event = |text: &str| EVENTS.iter().any(|event| text.starts_with(event));
+    if line.trim().is_empty() {
+        return Ok(Parsed::Blank);
+    }
+    if is_event(line) {
+        return Ok(Parsed::Event);
+    }
+    let (minute, rest) = clock(line).ok_or(Unreadable::Form)?;
+    if is_event(rest) {
+        return Ok(Parsed::Event);
+    }
+    if rest.trim_start().starts_with("* ") {
+        return Ok(Parsed::Action);
+    }
+    let said = rest.strip_prefix('<').and_then(|rest| rest.split_once('>'));
+    let (nick, text) = said.ok_or(Unreadable::Form)?;
+    let author = UserId::new(nick).map_err(|_| Unreadable::Nick)?;
+    match text.strip_prefix(' ') {
+        Some("") => Ok(Parsed::Empty),
+        None if text.is_empty() => Ok(Parsed::Empty),
+        None => Err(Unreadable::Form),
+        Some(text) if text.len() > limits::BODY_BYTES => Err(Unreadable::Length),
+        Some(text) => Ok(Parsed::Message { minute, author, text }),
+    }
+}
+
+/// `[HH:MM] ` or `[HH:MM:SS] `, and what follows.
+fn clock(line: &str) -> Option<(u64, &str)> {
+    let (clock, rest) = line.strip_prefix('[')?.split_once("] ")?;
+    let number = |text: &str, below: u64| {
+        let digits = text.len() == 2 && text.bytes().all(|byte| byte.is_ascii_digit());
+        digits.then(|| text.parse::<u64>().ok()).flatten().filter(|n| *n < below)
+    };
+    let mut parts = clock.splitn(3, ':');
+    let (hour, minute) = (number(parts.next()?, 24)?, number(parts.next()?, 60)?);
+    // A leap second is written as 60.
+    parts
+        .next()
+        .is_none_or(|second| number(second, 61).is_some())
+        .then_some((hour * 60 + minute, rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn any_text_is_read_and_every_line_is_accounted_for(text in "(\\[[0-9]{2}:[0-9]{2}\\] <?[a-z|]{0,3}>? .{0,5}\n|.{0,9}\n|=== x\n){0,20}") {
+            let good: String =
+                text.lines().filter(|line| parse(line).is_ok()).map(|line| format!("{line}\n")).collect();
+            prop_assert_eq!(Log::parse("x".into(), &text).is_ok(), good.lines().eq(text.lines()));
+            let log = Log::parse("x".into(), &good).unwrap();
+            let Skipped { events, actions, empty } = log.skipped;
+            let blank = good.lines().filter(|line| line.trim().is_empty()).count() as u64;
+            let known = log.lines.len() as u64 + events + actions + empty;
+            prop_assert_eq!(known + blank, good.lines().count() as u64);
+            prop_assert!(log.lines.windows(2).all(|pair| pair[0].minute <= pair[1].minute));
+        }
+    }
+
+    fn lines(text: &str) -> Vec<(String, String, u64)> {
+        let log = Log::parse("x".into(), text).unwrap();
+        log.lines
+            .into_iter()
+            .map(|line| (line.author.to_string(), line.text, line.minute))
+            .collect()
+    }
+
+    #[test]
+    fn messages_are_taken_byte_for_byte() {
+        let text = "[12:18] <|trey|> usual, quite stable though  :)\n[12:24] <a^b`c>  /dev/hdb1  <x> \n[12:24] <ü> ☃\n";
+        let message = |who: &str, what: &str, minute| (who.to_owned(), what.to_owned(), minute);
+        assert_eq!(
+            lines(text),
+            [
+                message("|trey|", "usual, quite stable though  :)", 738),
+                message("a^b`c", " /dev/hdb1  <x> ", 744),
+                message("ü", "☃", 744)
+            ]
+        );
+    }
+
+    #[test]
+    fn what_is_no_message_is_counted() {
+        let text = "--- Log opened\r\n=== nick [host] has joined #ubuntu\r\n[10:00]  * nick waves\r\n[12:15] <opteron>\r\n\
+                    [12:15:07] *** Quits: nick\r\n[12:15] <delta> \r\n\r\n[09:59:60] <a> b\r\n";
+        let log = Log::parse("x".into(), text).unwrap();
+        assert_eq!(log.skipped, Skipped { events: 3, actions: 1, empty: 2 });
+        assert_eq!((log.lines.len(), log.lines[0].number, &*log.lines[0].text), (1, 8, "b"));
+    }
+
+    #[test]
+    fn a_line_that_is_not_understood_is_refused_with_its_number() {
+        let long = format!("[10:00] <a> {}", "x".repeat(limits::BODY_BYTES + 1));
+        for (line, why) in [
+            ("[24:00] <a> b", "line 2 is not"),
+            ("[1:00] <a> b", "line 2 is not"),
+            ("[10:00:61] <a> b", "line 2 is not"),
+            ("[10:00:00:00] <a> b", "line 2 is not"),
+            ("hello", "line 2 is not"),
+            ("[10:00] <a>x", "line 2 is not"),
+            ("[10:00] <a", "line 2 is not"),
+            ("[10:00] <> x", "line 2 has a nick"),
+            (&long, "line 2 is longer"),
+            ("hello\nhello", "(and 1 more)"),
+        ] {
+            let text = format!("[10:00] <a> b\n{line}\n[10:01] <a> b\n");
+            let refused = Log::parse("x".into(), &text).unwrap_err().to_string();
+            assert!(refused.starts_with("x: ") && refused.contains(why), "{refused}");
+        }
+    }
+
+    #[test]
+    fn time_goes_on_past_midnight_and_never_back() {
+        let minutes: Vec<_> =
+            lines("[23:58] <a> x\n[23:57] <a> x\n[00:01] <a> x\n[00:00] <a> x\n[12:30] <a> x\n[00:10] <a> x")
+                .into_iter()
+                .map(|(_, _, minute)| minute)
+                .collect();
+        assert_eq!(minutes, [1438, 1438, 1441, 1441, 2190, 2890]);
+    }
+
+    #[test]
+    fn a_file_without_a_message_is_an_error() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("empty.txt");
+        std::fs::write(&file, "").unwrap();
+        assert!(Log::read(&file).unwrap_err().to_string().contains("no message in it"));
+    }
+
+    #[test]
+    fn real_logs_are_read_whole() {
+        let folder = std::env::var_os("HEARTH_IRC_LOGS").map_or_else(
+            || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data/ubuntu-irc"),
+            std::path::PathBuf::from,
+        );
+        let Ok(entries) = std::fs::read_dir(&folder) else {
+            eprintln!("skipped: no logs in {}; set HEARTH_IRC_LOGS", folder.display());
+            return;
+        };
+        let mut files = 0;
+        for entry in entries
+            .flatten()
+            .filter(|entry| entry.file_name().to_string_lossy().ends_with(".raw.txt"))
+        {
+            let text = std::fs::read_to_string(entry.path()).unwrap();
+            let log = Log::read(&entry.path()).unwrap();
+            let Skipped { events, actions, empty } = log.skipped;
+            assert_eq!(
+                log.lines.len() as u64 + events + actions + empty,
+                text.lines().count() as u64
+            );
+            files += 1;
+        }
+        assert_ne!(files, 0, "no logs in {}", folder.display());
+    }
+}

@@ -1,0 +1,244 @@
+//! The result of a run: one JSON line, a table for a terminal, or a [`page`].
+
+mod page;
+mod plot;
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+
+use serde::Serialize;
+use serde_json::Value;
+
+pub(super) use self::page::Matrix;
+pub(super) use self::plot::Plot;
+use super::load::Outcome;
+use super::options::Common;
+use super::target::Target;
+use super::{doubts, usage};
+
+/// The key in a row, and its heading.
+pub(super) type Column = (&'static str, &'static str);
+
+/// As JSON it is the last line of PROTOCOL.md 9.
+#[derive(Serialize)]
+pub(super) struct Report {
+    bench: &'static str,
+    world: String,
+    rows: Vec<Value>,
+    trusted: bool,
+    /// Why not.
+    why: Vec<String>,
+    /// How to read the rows, and what else was seen.
+    notes: Vec<String>,
+    /// What was sent.
+    load: Value,
+    environment: BTreeMap<&'static str, String>,
+    pub(super) plots: Vec<Plot>,
+    #[serde(skip)]
+    pub(super) matrices: Vec<Matrix>,
+    #[serde(skip)]
+    columns: &'static [Column],
+}
+
+impl Report {
+    pub(super) fn new(bench: &'static str, commit: &str) -> Self {
+        let (rows, why, notes, load, plots, matrices, columns) = Default::default();
+        let environment = machine(commit);
+        Self {
+            bench,
+            world: "no mesh".into(),
+            rows,
+            trusted: true,
+            why,
+            notes,
+            load,
+            environment,
+            plots,
+            matrices,
+            columns,
+        }
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.rows.is_empty()
+    }
+
+    pub(super) fn describe(&mut self, target: &Target, common: &Common) {
+        self.world.clone_from(&target.world);
+        self.environment.entry("mesh").or_insert_with(|| target.about.clone());
+        self.environment.extend(common.own.server_cpus.clone().map(|cpus| ("server CPUs", cpus)));
+    }
+
+    pub(super) fn load(&mut self, load: Value) {
+        self.load = rounded(load);
+    }
+
+    pub(super) fn row(&mut self, columns: &'static [Column], row: Value) {
+        self.columns = columns;
+        self.rows.push(rounded(row));
+    }
+
+    pub(super) fn note(&mut self, note: impl Into<String>) {
+        add_once(&mut self.notes, note.into());
+    }
+
+    /// With a reason, the run is not to be trusted.
+    pub(super) fn doubt(&mut self, reason: Option<String>) {
+        if let Some(reason) = reason {
+            self.trusted = false;
+            add_once(&mut self.why, reason);
+        }
+    }
+
+    /// Applies the doubts that every load has.
+    pub(super) fn check(&mut self, load: &str, outcome: &Outcome) {
+        self.doubt(doubts::of_service(load, outcome));
+        self.doubt(doubts::of_generator(load, outcome));
+    }
+
+    /// The noise of the run: how much the rounds of the control differ, as a share.
+    pub(super) fn control_spread(&mut self, spread: Option<f64>) {
+        let noise = spread.map(|it| format!("the control's rounds differ by {:.1} %", it * 100.0));
+        self.environment.extend(noise.map(|noise| ("noise", noise)));
+        self.doubt(doubts::of_control(spread));
+    }
+
+    /// Their share of the machine's CPUs during the run.
+    pub(super) fn other_programs(&mut self, share: f64) {
+        self.environment.insert("other programs", format!("{:.0} % of the CPUs", share * 100.0));
+        self.doubt(doubts::of_machine(share));
+    }
+
+    /// For a terminal.
+    pub(super) fn text(&self) -> String {
+        let headings = self.columns.iter().map(|(_, heading)| (*heading).to_owned()).collect();
+        let lines: Vec<Vec<_>> = std::iter::once(headings).chain(self.cells()).collect();
+        let width =
+            |at: usize| lines.iter().map(|line| line[at].chars().count()).max().unwrap_or(0);
+        let mut text =
+            format!("hearth bench {}, {}: {}\n\n", self.bench, self.world, self.settings());
+        for line in &lines {
+            for (at, cell) in line.iter().enumerate() {
+                let (gap, width) = (if at == 0 { "" } else { "  " }, width(at));
+                let _ = match self.is_text(at) {
+                    true => write!(text, "{gap}{cell:width$}"),
+                    false => write!(text, "{gap}{cell:>width$}"),
+                };
+            }
+            text.push('\n');
+        }
+        self.notes.iter().for_each(|note| text += &format!("\n{note}"));
+        text +=
+            if self.trusted { "\n\nThe run can be trusted." } else { "\n\nDo not trust this run:" };
+        self.why.iter().for_each(|reason| text += &format!("\n- {reason}"));
+        cli_io::text::harmless_lines(&text)
+    }
+
+    /// # Errors
+    /// When a plot cannot be drawn.
+    pub(super) fn html(&self) -> anyhow::Result<String> {
+        page::render(self)
+    }
+
+    fn settings(&self) -> String {
+        let given = self.load.as_object().into_iter().flatten().filter(|(_, it)| !it.is_null());
+        let said = given.map(|(key, value)| {
+            let value = value.as_f64().map_or_else(|| cell(value), |number| number.to_string());
+            format!("{} {value}", key.replace('_', " "))
+        });
+        said.collect::<Vec<_>>().join(", ")
+    }
+
+    fn cells(&self) -> impl Iterator<Item = Vec<String>> {
+        self.rows.iter().map(|row| self.columns.iter().map(|(key, _)| cell(&row[key])).collect())
+    }
+
+    fn is_text(&self, column: usize) -> bool {
+        self.rows.iter().any(|row| row[self.columns[column].0].is_string())
+    }
+}
+
+fn add_once(list: &mut Vec<String>, text: String) {
+    if !list.contains(&text) {
+        list.push(text);
+    }
+}
+
+fn rounded(mut object: Value) -> Value {
+    let values = object.as_object_mut().into_iter().flat_map(|object| object.values_mut());
+    for value in values.filter(|value| value.is_f64()) {
+        *value = value.as_f64().map(|number| (number * 1e3).round() / 1e3).into();
+    }
+    object
+}
+
+fn cell(value: &Value) -> String {
+    match value {
+        Value::Null => "-".into(),
+        Value::String(text) => text.clone(),
+        other => {
+            other.as_f64().filter(|_| other.is_f64()).map_or_else(|| other.to_string(), number)
+        }
+    }
+}
+
+/// With three digits that count, or all before the point.
+fn number(number: f64) -> String {
+    let decimals = [100.0, 10.0].iter().take_while(|bound| number.abs() < **bound).count();
+    format!("{number:.decimals$}")
+}
+
+fn machine(commit: &str) -> BTreeMap<&'static str, String> {
+    let read = |file| std::fs::read_to_string(file).ok().map(|text| text.trim().to_owned());
+    let build = if cfg!(debug_assertions) { "a debug build: too slow to judge" } else { "release" };
+    let arguments: Vec<_> =
+        std::env::args_os().skip(1).map(|it| it.display().to_string()).collect();
+    let gib = |(_, kib): (f64, f64)| format!("{:.1} GiB", kib / 1024.0 / 1024.0);
+    let now = time::UtcDateTime::now();
+    let facts = [
+        ("command", Some(format!("hearth {}", arguments.join(" ")))),
+        ("version", Some(format!("{}, {build}", env!("CARGO_PKG_VERSION")))),
+        ("commit", Some(commit.into())),
+        ("processor", usage::field("/proc/cpuinfo", "model name")),
+        ("cores", read("/proc/cpuinfo").map(|it| it.matches("processor\t").count().to_string())),
+        ("generator CPUs", usage::field("/proc/self/status", "Cpus_allowed_list")),
+        ("memory", usage::machine_memory().map(gib)),
+        ("kernel", read("/proc/sys/kernel/osrelease")),
+        ("began", Some(format!("{} {:02}:{:02} UTC", now.date(), now.hour(), now.minute()))),
+    ];
+    facts.into_iter().filter_map(|(name, fact)| Some((name, fact?))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    fn report() -> Report {
+        let mut report = Report::new("latency", "unknown");
+        let columns = &[("from", "from"), ("p50_ms", "p50 ms"), ("ratio", "ratio")];
+        report.row(columns, json!({"from": "<b>\u{1b}[2J", "p50_ms": 123.456_78, "ratio": null}));
+        report.plots.push(Plot::new("<i>", "x", "y").line("<u>", vec![(1.0, 0.0)]).logarithmic());
+        report.plots.push(Plot::new("empty", "x", "y").line("none", Vec::new()));
+        report
+    }
+
+    #[test]
+    fn a_run_is_trusted_until_there_is_a_reason_and_names_each_once() {
+        let mut report = report();
+        report.doubt(None);
+        assert_eq!((&json!(report)["trusted"], &json!(report)["why"]), (&json!(true), &json!([])));
+        (0..2).for_each(|_| report.doubt(Some("noise".into())));
+        assert_eq!(json!(report)["why"], json!(["noise"]));
+        assert_eq!(json!(report)["trusted"], false);
+        assert_eq!(json!(report)["rows"][0]["p50_ms"], 123.457);
+    }
+
+    #[test]
+    fn what_a_mesh_calls_itself_reaches_neither_terminal_nor_page_as_code() {
+        assert!(!report().text().contains('\u{1b}'));
+        let page = report().html().unwrap();
+        assert!(["<b>", "<i>", "<u>"].iter().all(|tag| !page.contains(tag)));
+    }
+}

@@ -1,0 +1,216 @@
+//! The mesh that is measured: its edges, and the users who may ask it.
+
+mod own;
+mod tenant;
+
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use client::Trust;
+use control_api::access;
+use control_api::client::Control;
+use control_api::discovery::LocalMesh;
+use topology::{Fence, World};
+
+use self::own::OwnMesh;
+use self::tenant::Users;
+pub(super) use self::tenant::{Group, Tenant};
+use super::admin::Admins;
+use super::options::{Common, Needs, Own};
+use super::sessions::{self, Login};
+
+/// A local mesh that does not answer within this is taken for one that was killed.
+const ANSWER_WAIT: Duration = Duration::from_secs(5);
+
+/// Where the mesh comes from.
+pub(super) struct Source<'a> {
+    common: &'a Common,
+    kind: Kind,
+}
+
+enum Kind {
+    Local(PathBuf),
+    Deployment,
+    Own(Needs),
+}
+
+pub(super) struct Target {
+    /// The name of the world.
+    pub(super) world: String,
+    /// What kind of mesh it is, for people.
+    pub(super) about: String,
+    /// At least one. Only a mesh of its own has a second one, for the other fence.
+    pub(super) tenants: Vec<Tenant>,
+    pub(super) admins: Admins,
+    /// None for a deployment.
+    pub(super) local: Option<Local>,
+    own: Option<OwnMesh>,
+}
+
+/// A mesh on this machine.
+pub(super) struct Local {
+    pub(super) dir: PathBuf,
+    pub(super) pid: u32,
+}
+
+/// A region of a tenant's zone.
+#[derive(Clone)]
+pub(crate) struct Region {
+    pub(super) name: String,
+    /// The URLs of its edges, at least one.
+    pub(super) edges: Vec<String>,
+}
+
+impl<'a> Source<'a> {
+    /// # Errors
+    /// When `--data` names a folder on which no mesh runs.
+    pub(super) async fn choose(common: &'a Common, needs: Needs) -> anyhow::Result<Self> {
+        let kind = if !common.deployment.edge.is_empty() {
+            Kind::Deployment
+        } else if common.own != Own::default() {
+            Kind::Own(needs)
+        } else {
+            match running(common).await {
+                Ok(dir) => Kind::Local(dir),
+                Err(error) if common.data.is_given() || common.tenant.is_some() => {
+                    return Err(error);
+                }
+                Err(_) => Kind::Own(needs),
+            }
+        };
+        Ok(Self { common, kind })
+    }
+
+    /// One entry for each mesh that is to be measured: whether to start it with TLS.
+    pub(super) fn transports(&self) -> Vec<bool> {
+        match (&self.kind, self.common.own.tls) {
+            (Kind::Own(_), Some(tls)) => vec![tls],
+            (Kind::Own(needs), None) => needs.transports.to_vec(),
+            (Kind::Local(_) | Kind::Deployment, _) => vec![false],
+        }
+    }
+
+    pub(super) fn opening(&self) -> &'static str {
+        match self.kind {
+            Kind::Local(_) => "joining the local mesh",
+            Kind::Deployment => "joining the deployment",
+            Kind::Own(_) => "starting a mesh of its own",
+        }
+    }
+
+    /// # Errors
+    /// When the mesh does not start, or does not answer.
+    pub(super) async fn open(&self, tls: bool) -> anyhow::Result<Target> {
+        match &self.kind {
+            Kind::Local(dir) => {
+                let tenant = LocalMesh::find(dir)?.tenant(self.common.tenant.as_deref())?.clone();
+                let target = local(dir, &[tenant.name]).await?;
+                let fence = target.tenant().fence();
+                let fits = self.common.fence.as_deref().is_none_or(|asked| asked == fence);
+                ensure!(
+                    fits,
+                    "the tenant's zone has fence {fence}; --world starts a mesh with another"
+                );
+                Ok(target)
+            }
+            Kind::Deployment => deployment(self.common).await,
+            Kind::Own(needs) => {
+                let own = OwnMesh::start(self.common, *needs, tls).await?;
+                let target = local(own.dir(), &own.tenants).await?;
+                Ok(Target { about: own.about.clone(), own: Some(own), ..target })
+            }
+        }
+    }
+}
+
+impl Target {
+    /// The tenant of all benchmarks that need only one.
+    pub(super) fn tenant(&self) -> &Tenant {
+        &self.tenants[0]
+    }
+
+    /// Whether it ends with this run.
+    pub(super) fn is_own(&self) -> bool {
+        self.own.is_some()
+    }
+
+    pub(super) fn pid(&self) -> Option<u32> {
+        self.local.as_ref().map(|local| local.pid)
+    }
+}
+
+async fn running(common: &Common) -> anyhow::Result<PathBuf> {
+    let dir = common.data.path()?;
+    let control = Control::open(&dir)?;
+    let answer = tokio::time::timeout(ANSWER_WAIT, control.regions()).await;
+    answer.context("the local mesh does not answer")??;
+    Ok(dir)
+}
+
+async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
+    let mesh = LocalMesh::find(dir)?;
+    let file = dir.join("world.toml");
+    let text = std::fs::read_to_string(&file).with_context(|| file.display().to_string())?;
+    let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
+    let mut tenants = Vec::new();
+    for name in names {
+        let zone = &mesh.tenant(Some(name))?.zone;
+        let inside = mesh.regions.iter().filter(|region| region.zones.contains(zone));
+        let regions = inside.map(|it| Region { name: it.name.clone(), edges: it.edge_urls() });
+        let is_leased = world.zone_by_name(zone).is_some_and(|zone| zone.fence == Fence::Lease);
+        let users = Users::signed(access::issuer(dir)?, name.parse()?)?;
+        tenants
+            .push(Tenant::new(regions.collect(), is_leased, access::trust(&mesh)?, users).await?);
+    }
+    Ok(Target {
+        world: world.name,
+        about: "the local mesh, on the embedded store".into(),
+        tenants,
+        admins: Admins::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
+        local: Some(Local { dir: dir.to_owned(), pid: mesh.pid }),
+        own: None,
+    })
+}
+
+async fn deployment(common: &Common) -> anyhow::Result<Target> {
+    let given = &common.deployment;
+    let read = |file: &PathBuf| {
+        std::fs::read_to_string(file).with_context(|| format!("cannot read {}", file.display()))
+    };
+    let trust = match &given.ca {
+        Some(file) => {
+            Trust::authorities(&read(file)?).with_context(|| file.display().to_string())?
+        }
+        None => Trust::system(),
+    };
+    let text = given.token_file.as_ref().map(read).transpose()?.unwrap_or_default();
+    let tokens: Vec<_> = text.split_whitespace().map(str::to_owned).collect();
+    let Some(token) = tokens.first() else { bail!("the file of tokens is empty") };
+    let mut regions: Vec<Region> = Vec::new();
+    for url in given.edge.iter().cloned() {
+        let login = Login { url: url.clone(), token: token.clone() };
+        let name = match sessions::dial(&trust, &login).await {
+            Err(error) if format!("{error:#}").contains("UnknownIssuer") => {
+                return Err(error.context("name the authority of the edges with --ca"));
+            }
+            dialled => dialled?.hello.region,
+        };
+        match regions.iter_mut().find(|region| region.name == name) {
+            Some(region) => region.edges.push(url),
+            None => regions.push(Region { name, edges: vec![url] }),
+        }
+    }
+    let users = Users::given(tokens, &regions[0].edges[0], &trust).await?;
+    let is_leased = common.fence.as_deref() == Some("lease");
+    let admins = Admins::new(given.admin.clone());
+    ensure!(given.admin.is_empty() || !admins.round_trips().await.is_empty(), "no --admin answers");
+    Ok(Target {
+        world: "deployment".into(),
+        about: format!("a deployment, of which {} regions are named", regions.len()),
+        tenants: vec![Tenant::new(regions, is_leased, trust, users).await?],
+        admins,
+        local: None,
+        own: None,
+    })
+}

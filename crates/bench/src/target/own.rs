@@ -1,0 +1,114 @@
+//! A mesh that lives for one run: `hearth up` as a child, on a temporary folder, without rate limits.
+
+use std::path::Path;
+
+use anyhow::Context as _;
+use control_api::discovery::world_text;
+use tempfile::TempDir;
+use toml::Table;
+use topology::World;
+use wire::ZoneId;
+
+use super::super::control::child::Child;
+use super::super::options::{Common, Needs};
+
+/// The limits of a tenant that a benchmark could reach.
+const LIMITS: [&str; 7] = [
+    "sends_per_second",
+    "sends_burst",
+    "conversations_per_minute",
+    "conversations_burst",
+    "members_added_per_hour",
+    "requests_per_minute",
+    "frames_per_second",
+];
+
+/// Killed and removed when dropped.
+pub(super) struct OwnMesh {
+    // Before the folder, so that it is dead when the folder is removed.
+    _up: Child,
+    dir: TempDir,
+    /// One for each fence, and named after it.
+    pub(super) tenants: Vec<String>,
+    pub(super) about: String,
+}
+
+impl OwnMesh {
+    pub(super) async fn start(common: &Common, needs: Needs, tls: bool) -> anyhow::Result<Self> {
+        let own = &common.own;
+        let given = own.world.as_deref().unwrap_or(needs.world.as_ref());
+        let fences = common.fence.as_deref().map_or(needs.fences.to_vec(), |fence| vec![fence]);
+        let world =
+            for_load(&world_text(given)?, &fences).with_context(|| given.display().to_string())?;
+        let dir = tempfile::Builder::new().prefix("hearth-bench-").tempdir()?;
+        // `up` goes on with the world that it finds in its folder.
+        std::fs::write(dir.path().join("world.toml"), world)?;
+        let flags = [
+            (own.wan.unwrap_or(needs.wan), "--wan"),
+            (tls, "--tls"),
+            (!own.services, "--no-services"),
+        ];
+        let flags: Vec<_> = flags.iter().filter_map(|(on, flag)| on.then_some(*flag)).collect();
+        let mut command = Child::command(common)?;
+        command.args(["up", "--json", "--supervised"]).args(&flags).arg("--data").arg(dir.path());
+        let (up, _ready) = Child::start(command).await.context("the mesh did not start")?;
+        let about = format!("`hearth up {}` of its own, without rate limits", flags.join(" "));
+        Ok(Self { _up: up, dir, tenants: fences.into_iter().map(tenant).collect(), about })
+    }
+
+    pub(super) fn dir(&self) -> &Path {
+        self.dir.path()
+    }
+}
+
+fn tenant(fence: &str) -> String {
+    format!("bench-{fence}")
+}
+
+/// The world with other tenants: one for each fence, in a copy of the first tenant's zone.
+fn for_load(text: &str, fences: &[&str]) -> anyhow::Result<String> {
+    let checked = World::parse(text).map_err(|errors| anyhow::anyhow!("{errors}"))?;
+    let first = checked.tenants.first().context("it has no tenant")?;
+    let mut world: Table = text.parse()?;
+    let mut zones: Vec<Table> = world.remove("zone").context("it has no zone")?.try_into()?;
+    let at = checked.zones.iter().position(|zone| zone.id == first.zone);
+    let mut zone = zones.remove(at.expect("a checked world has the zones of its tenants"));
+    let mut free_ids = (1..).filter(|id| checked.zone(ZoneId(*id)).is_none());
+    let mut tenants = Vec::new();
+    for &fence in fences {
+        let mut limits =
+            Table::from_iter(LIMITS.map(|key| (key.into(), u32::from(u16::MAX).into())));
+        limits.extend(["name", "zone"].map(|key| (key.into(), tenant(fence).into())));
+        limits.insert("durability".into(), first.durability.to_string().into());
+        tenants.push(limits);
+        zone.insert(
+            "id".into(),
+            i64::from(free_ids.next().context("it has too many zones")?).into(),
+        );
+        zone.extend([("name".into(), tenant(fence).into()), ("fence".into(), fence.into())]);
+        zones.push(zone.clone());
+    }
+    world.remove("issuer");
+    world.extend([("zone".into(), zones.into()), ("tenant".into(), tenants.into())]);
+    Ok(world.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use topology::Fence;
+
+    use super::*;
+
+    #[test]
+    fn every_shipped_world_gets_a_tenant_for_each_fence() {
+        for (name, text) in topology::world::SHIPPED {
+            let world = World::parse(&for_load(text, &["read", "lease"]).unwrap()).unwrap();
+            let shipped = World::shipped(name).unwrap();
+            let zones = world.tenants.iter().map(|tenant| world.zone(tenant.zone).unwrap());
+            let regions = &shipped.zone(shipped.tenants[0].zone).unwrap().regions;
+            let found: Vec<_> = zones.map(|zone| (zone.fence, &zone.regions)).collect();
+            assert_eq!(found, [(Fence::Read, regions), (Fence::Lease, regions)], "{name}");
+            assert_eq!(world.tenants[1].limits.sends_per_second, u16::MAX);
+        }
+    }
+}

@@ -1,0 +1,118 @@
+//! Text that others wrote: files on its way in, messages on their way to a terminal.
+
+use std::fs::File;
+use std::io::{self, Read as _};
+use std::path::Path;
+
+/// Largest file that is read whole, bytes.
+const FILE_BYTES: u64 = 256 * 1024 * 1024;
+/// Columns of a tab.
+const TAB: &str = "    ";
+
+/// Reads a text file.
+///
+/// # Errors
+/// When it is missing, cannot be read, is too large or is not UTF-8 (with the line). In one line,
+/// with the file's name.
+pub fn read(file: &Path) -> anyhow::Result<String> {
+    let name = file.display();
+    let failed = |error: io::Error| anyhow::anyhow!("{name}: {error}");
+    let mut bytes = Vec::new();
+    let opened = File::open(file).map_err(failed)?;
+    opened.take(FILE_BYTES + 1).read_to_end(&mut bytes).map_err(failed)?;
+    if bytes.len() as u64 > FILE_BYTES {
+        anyhow::bail!("{name}: larger than {} MiB", FILE_BYTES >> 20);
+    }
+    decode(bytes, 1).map_err(|error| anyhow::anyhow!("{name}: {error}"))
+}
+
+/// Bytes that are no text.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error("line {line} is not UTF-8{hint}")]
+pub struct NotUtf8 {
+    /// From 1.
+    pub line: u64,
+    hint: &'static str,
+}
+
+/// The text of bytes that begin with the given line of a file or pipe. A byte order mark at the
+/// very beginning is no part of the text.
+///
+/// # Errors
+/// When they are not UTF-8.
+pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
+    let is_utf16 = first_line == 1 && matches!(bytes[..], [0xff, 0xfe, ..] | [0xfe, 0xff, ..]);
+    let mut text = String::from_utf8(bytes).map_err(|error| {
+        let good = &error.as_bytes()[..error.utf8_error().valid_up_to()];
+        let before = good.iter().filter(|byte| **byte == b'\n').count() as u64;
+        let hint =
+            if is_utf16 { " but UTF-16: `iconv -f UTF-16 -t UTF-8` converts it" } else { "" };
+        NotUtf8 { line: first_line + before, hint }
+    })?;
+    if first_line == 1 && text.starts_with('\u{feff}') {
+        text.remove(0);
+    }
+    Ok(text)
+}
+
+/// What may be shown on a terminal in one line: whatever others wrote, it moves no cursor and sets
+/// no colour.
+pub fn harmless(text: &str) -> String {
+    harmless_lines(text).replace('\n', " ")
+}
+
+/// As [`harmless`], with the lines that the text has.
+pub fn harmless_lines(text: &str) -> String {
+    let mut shown = String::with_capacity(text.len());
+    let mut chars = text.chars().peekable();
+    while let Some(c) = chars.next() {
+        match c {
+            '\r' if chars.peek() == Some(&'\n') => {}
+            '\n' | '\r' => shown.push('\n'),
+            '\t' => shown.push_str(TAB),
+            c if wire::ids::is_unprintable(c) => shown.push('\u{fffd}'),
+            c => shown.push(c),
+        }
+    }
+    shown
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn bad_files_are_told_in_one_line() {
+        let dir = tempfile::tempdir().unwrap();
+        let file = dir.path().join("log");
+        std::fs::write(&file, b"good\nbad \xff\n").unwrap();
+        assert!(read(&file).unwrap_err().to_string().ends_with("log: line 2 is not UTF-8"));
+        assert!(
+            read(&dir.path().join("none")).unwrap_err().to_string().contains("none: No such file")
+        );
+        assert!(read(dir.path()).is_err(), "a folder");
+    }
+
+    #[test]
+    fn a_byte_order_mark_is_no_text_and_utf_16_is_named() {
+        assert_eq!(decode("\u{feff}hi".into(), 1).unwrap(), "hi");
+        assert_eq!(decode("\u{feff}hi".into(), 2).unwrap(), "\u{feff}hi");
+        let utf16 = b"\xff\xfeh\0i\0".to_vec();
+        assert!(decode(utf16.clone(), 1).unwrap_err().to_string().contains("iconv"));
+        assert_eq!(decode(utf16, 7).unwrap_err().to_string(), "line 7 is not UTF-8");
+    }
+
+    #[test]
+    fn a_message_cannot_take_over_the_terminal() {
+        assert_eq!(harmless("a\x1b[2Jb\u{202e}c\nd"), "a\u{fffd}[2Jb\u{fffd}c d");
+        assert_eq!(
+            harmless("héllo ☃ 你好 👩\u{200d}👩\u{200d}👧"),
+            "héllo ☃ 你好 👩\u{200d}👩\u{200d}👧"
+        );
+    }
+
+    #[test]
+    fn lines_are_kept_whoever_ended_them() {
+        assert_eq!(harmless_lines("a\r\n\tb\rc\n\x07"), "a\n    b\nc\n\u{fffd}");
+    }
+}

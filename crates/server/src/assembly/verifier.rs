@@ -1,0 +1,77 @@
+//! Whom an edge believes: the tenants' identity providers, as the world says.
+
+use std::fs;
+use std::path::Path;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use auth::discovery::DOCUMENT_BYTES;
+use auth::{ClaimMapping, Jwks, PublicKey, StreamKey, TenantIssuer, Verifier, VerifierOptions};
+use bytes::Bytes;
+use client::http::Plain;
+use edge::{Document, FetchError};
+use futures_util::future::BoxFuture;
+use http::{Request, StatusCode, header};
+use http_body_util::{BodyExt as _, Limited};
+use topology::{IdentityProvider, World};
+
+/// Reads the providers' keys; those that the world names as files lie relative to `world_dir`.
+/// `dev`: the development key, which speaks for all tenants.
+///
+/// # Errors
+/// When keys cannot be read or understood.
+pub(crate) fn verifier(
+    world: &World,
+    world_dir: &Path,
+    dev: Option<PublicKey>,
+    stream: StreamKey,
+) -> anyhow::Result<Verifier> {
+    let mut issuers = Vec::new();
+    for tenant in &world.tenants {
+        for provider in tenant.providers.iter().cloned() {
+            let IdentityProvider {
+                issuer, jwks, recipient, require, user_claim, user_prefix, ..
+            } = provider;
+            let jwks = jwks.map(|jwks| read(jwks, world_dir)).transpose();
+            issuers.push(TenantIssuer {
+                tenant: tenant.id.clone(),
+                issuer,
+                jwks: jwks.with_context(|| format!("the keys of tenant {}", tenant.id))?,
+                mapping: ClaimMapping { recipient, require, user_claim, user_prefix },
+            });
+        }
+    }
+    let tenants = world.tenants.iter().map(|tenant| tenant.id.clone()).collect();
+    Ok(Verifier::new(VerifierOptions { tenants, issuers, dev, stream })?)
+}
+
+fn read(jwks: topology::Jwks, world_dir: &Path) -> anyhow::Result<Jwks> {
+    let json = match jwks {
+        topology::Jwks::Inline(json) => json,
+        topology::Jwks::File(file) => {
+            let path = world_dir.join(file);
+            fs::read_to_string(&path).with_context(|| format!("cannot read {}", path.display()))?
+        }
+    };
+    Ok(Jwks::parse(&json)?)
+}
+
+/// An [`edge::Fetch`] over this machine's sockets, which trusts this machine's authorities.
+pub(crate) fn fetch(url: String) -> BoxFuture<'static, Result<Document, FetchError>> {
+    Box::pin(async move { get(&url).await.map_err(|error| format!("{url}: {error}").into()) })
+}
+
+async fn get(url: &str) -> Result<Document, FetchError> {
+    let request = Request::get(url)
+        .header(header::USER_AGENT, "hearth")
+        .header(header::CONNECTION, "close")
+        .body(Bytes::new())?;
+    let (head, body) = Plain::new(Arc::new(net::OsNet)).send(request).await?.into_parts();
+    if head.status != StatusCode::OK {
+        return Err(head.status.to_string().into());
+    }
+    let body = Limited::new(body, DOCUMENT_BYTES).collect().await?.to_bytes();
+    let cache_control = head.headers.get(header::CACHE_CONTROL).and_then(|it| it.to_str().ok());
+    let cache_control = cache_control.unwrap_or_default().to_owned();
+    Ok(Document { body: String::from_utf8(body.into())?, cache_control })
+}

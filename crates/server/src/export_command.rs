@@ -1,0 +1,203 @@
+//! `hearth export`: the log of a zone into Kafka, NATS or a file. It reads the store of a
+//! deployment, or asks the local mesh, whose store is inside its process.
+
+mod local;
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use admin::LogFormat;
+use anyhow::{Context as _, bail};
+use clap::{Args, Subcommand, ValueEnum};
+use cli_io::interrupt::{Interrupted, Interrupts};
+use control_api::discovery::{DataDir, LocalMesh};
+use export::{Access, CursorFile, Kafka, Mechanism, Nats, Sink, Source, ZoneLog};
+use tasks::Tasks;
+use topology::addresses::HostPort;
+
+use self::local::LocalLog;
+use crate::node_process::config::CoreConfig;
+use crate::node_process::{site, store};
+use crate::services::Services;
+
+/// Stream the chats of a zone to other programs: in order, at least once, until it is ended
+#[derive(Args, Debug)]
+#[command(
+    after_help = "Example:\n  hearth export file chats.jsonl --zone eu --cursor chats.cursor"
+)]
+pub struct Options {
+    #[command(subcommand)]
+    to: To,
+}
+
+#[derive(Subcommand, Debug)]
+enum To {
+    /// To a Kafka topic, keyed by conversation
+    #[command(
+        after_help = "Example:\n  hearth export kafka kafka-1:9092 --topic hearth --zone eu --cursor kafka.cursor"
+    )]
+    Kafka {
+        #[command(flatten)]
+        brokers: Brokers,
+        /// The topic, which must exist
+        #[arg(long, default_value = "hearth")]
+        topic: String,
+        /// How the user logs in
+        #[arg(long, default_value = "scram-sha-512")]
+        sasl: Sasl,
+        #[command(flatten)]
+        log: Log,
+    },
+    /// To NATS JetStream, under the subjects PREFIX.TENANT.CONVERSATION
+    #[command(
+        after_help = "Example:\n  hearth export nats nats-1:4222 --zone eu --cursor nats.cursor"
+    )]
+    Nats {
+        #[command(flatten)]
+        brokers: Brokers,
+        /// A stream must take the subjects PREFIX.>
+        #[arg(long, default_value = "hearth")]
+        prefix: String,
+        #[command(flatten)]
+        log: Log,
+    },
+    /// To a file, one JSON object a line
+    #[command(
+        after_help = "Example:\n  hearth export file chats.jsonl --zone eu --cursor chats.cursor"
+    )]
+    File {
+        /// The file to append to
+        path: PathBuf,
+        #[command(flatten)]
+        log: Log,
+    },
+}
+
+#[derive(Args, Debug)]
+struct Log {
+    /// The zone, as the world file names it
+    #[arg(long)]
+    zone: String,
+    /// Keeps how far the export has come; without the file it starts from the beginning
+    #[arg(long, value_name = "FILE")]
+    cursor: PathBuf,
+    /// Of a real deployment: the file of a core or a worker in the zone
+    #[arg(long, value_name = "FILE")]
+    config: Option<PathBuf>,
+    #[command(flatten)]
+    data: DataDir,
+}
+
+#[derive(Args, Debug)]
+struct Brokers {
+    /// The brokers
+    #[arg(value_name = "HOST:PORT", required = true)]
+    addresses: Vec<HostPort>,
+    /// Use TLS, and trust the authorities in this PEM file
+    #[arg(long, value_name = "FILE")]
+    tls_ca: Option<PathBuf>,
+    /// Log in as this user
+    #[arg(long, requires = "password_file")]
+    user: Option<String>,
+    /// The user's password; only its owner may read the file
+    #[arg(long, value_name = "FILE", requires = "user")]
+    password_file: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum Sasl {
+    Plain,
+    #[value(name = "scram-sha-256")]
+    ScramSha256,
+    #[value(name = "scram-sha-512")]
+    ScramSha512,
+}
+
+/// Exports until a signal ends it.
+///
+/// # Errors
+/// When it cannot start, the zone's data may not go there, or the cursors cannot be written.
+pub fn run(options: Options) -> anyhow::Result<()> {
+    cli_io::runtime::wait_for(execute(options))
+}
+
+async fn execute(Options { to }: Options) -> anyhow::Result<()> {
+    admin::telemetry::init(LogFormat::Text, "info,scylla=off,rskafka=off,async_nats=off");
+    let (To::Kafka { log, .. } | To::Nats { log, .. } | To::File { log, .. }) = &to;
+    let source: Box<dyn Source> = match &log.config {
+        Some(config) => Box::new(Box::pin(deployed(config, &log.zone, &to.hosts())).await?),
+        None => {
+            let dir = log.data.path()?;
+            LocalMesh::find(&dir)?;
+            let local = LocalLog { dir, zone: log.zone.clone(), hosts: to.hosts() };
+            local.check().await?;
+            Box::new(local)
+        }
+    };
+    let cursor = || format!("--cursor {}", log.cursor.display());
+    let cursors = CursorFile::open(&log.cursor).with_context(cursor)?;
+    let mut sink = to.sink()?;
+    let mut signals = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
+    tokio::select! {
+        Err(error) = export::run(&*source, &mut *sink, cursors) => Err(error).with_context(cursor),
+        _ = signals.next() => Ok(()),
+    }
+}
+
+async fn deployed(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<ZoneLog> {
+    let config = CoreConfig::read(file)?;
+    let world = Arc::new(site::read_world(&config.common.who.world)?);
+    let region = world.node_named(&config.common.who.node)?.region;
+    let zone = Services::read(config.services.file.as_deref())?.exportable(&world, zone, hosts)?;
+    if !zone.regions.contains(&region) {
+        let (file, region) = (file.display(), world.region_name(region));
+        bail!("{file}: region {region} is outside zone {}: export from inside it", zone.name);
+    }
+    let cluster = store::connect_once(&store::options(&config, &world, region)?, &config).await?;
+    Ok(ZoneLog { zone: zone.id, store: cluster.store().await?, world, tasks: Tasks::new("export") })
+}
+
+impl To {
+    fn hosts(&self) -> Vec<String> {
+        match self {
+            Self::Kafka { brokers, .. } | Self::Nats { brokers, .. } => {
+                brokers.addresses.iter().map(|address| address.host.clone()).collect()
+            }
+            Self::File { .. } => Vec::new(),
+        }
+    }
+
+    fn sink(&self) -> anyhow::Result<Box<dyn Sink>> {
+        Ok(match self {
+            Self::Kafka { brokers, topic, sasl, .. } => {
+                let mechanism = match sasl {
+                    Sasl::Plain => Mechanism::Plain,
+                    Sasl::ScramSha256 => Mechanism::ScramSha256,
+                    Sasl::ScramSha512 => Mechanism::ScramSha512,
+                };
+                Box::new(Kafka::new(brokers.names(), topic.clone(), brokers.access()?, mechanism))
+            }
+            Self::Nats { brokers, prefix, .. } => {
+                Box::new(Nats::new(brokers.names(), prefix.clone(), brokers.access()?))
+            }
+            Self::File { path, .. } => Box::new(export::File(path.clone())),
+        })
+    }
+}
+
+impl Brokers {
+    fn names(&self) -> Vec<String> {
+        self.addresses.iter().map(ToString::to_string).collect()
+    }
+
+    fn access(&self) -> anyhow::Result<Access> {
+        let password = self.password_file.as_deref().map(password).transpose()?;
+        Access::new(self.tls_ca.as_deref(), self.user.clone().zip(password)).context("--tls-ca")
+    }
+}
+
+fn password(file: &Path) -> anyhow::Result<String> {
+    crate::authority::refuse_exposed(file)?;
+    let text = std::fs::read_to_string(file).with_context(|| file.display().to_string())?;
+    Ok(text.trim_end_matches(['\r', '\n']).to_owned())
+}

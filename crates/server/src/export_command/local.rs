@@ -1,0 +1,67 @@
+//! The log of a zone of the local mesh, through its control API: a batch a line.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::bail;
+use async_trait::async_trait;
+use client::http::Plain;
+use control_api::ControlProblem;
+use control_api::discovery::LocalMesh;
+use export::{Batch, Cursors, Source, SourceError};
+use futures_util::stream::{self, BoxStream, StreamExt as _};
+use http::{Request, header};
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+
+use crate::local_mesh::export::ExportRequest;
+
+pub(super) struct LocalLog {
+    pub(super) dir: PathBuf,
+    pub(super) zone: String,
+    /// Of the brokers: the mesh knows the zone's egress rule.
+    pub(super) hosts: Vec<String>,
+}
+
+impl LocalLog {
+    /// Fails if the mesh refuses this export.
+    pub(super) async fn check(&self) -> anyhow::Result<()> {
+        self.ask(None).await.map(drop)
+    }
+
+    async fn ask(&self, from: Option<Cursors>) -> anyhow::Result<Incoming> {
+        // A mesh that was started again has another token.
+        let mesh = LocalMesh::find(&self.dir)?;
+        let asked = ExportRequest { zone: self.zone.clone(), hosts: self.hosts.clone(), from };
+        let request = Request::post(format!("{}/v1/export", mesh.control))
+            .header(header::AUTHORIZATION, format!("Bearer {}", mesh.control_token))
+            .header(header::CONTENT_TYPE, "application/json")
+            .body(serde_json::to_vec(&asked)?.into())?;
+        let response = Plain::new(Arc::new(net::OsNet)).send(request).await;
+        let (head, body) = response.map_err(anyhow::Error::msg)?.into_parts();
+        if head.status.is_success() {
+            return Ok(body);
+        }
+        match serde_json::from_slice::<ControlProblem>(&body.collect().await?.to_bytes()) {
+            Ok(problem) => bail!("{}", problem.message),
+            Err(_) => bail!("the mesh answered with status {}", head.status.as_u16()),
+        }
+    }
+}
+
+#[async_trait]
+impl Source for LocalLog {
+    async fn open(&self, from: &Cursors) -> Result<BoxStream<'static, Batch>, SourceError> {
+        let body = self.ask(Some(from.clone())).await;
+        let body = body.map_err(|error| SourceError(format!("{error:#}")))?;
+        let chunks = stream::unfold((body, Vec::new()), |(mut body, mut buffer)| async move {
+            buffer.extend_from_slice(&body.frame().await?.ok()?.into_data().ok()?);
+            let whole = buffer.iter().rposition(|byte| *byte == b'\n').map_or(0, |end| end + 1);
+            let rest = buffer.split_off(whole);
+            let batches = serde_json::Deserializer::from_slice(&buffer).into_iter();
+            let batches = batches.collect::<Result<Vec<Batch>, _>>().ok()?;
+            Some((stream::iter(batches), (body, rest)))
+        });
+        Ok(chunks.flatten().boxed())
+    }
+}

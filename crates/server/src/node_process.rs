@@ -1,0 +1,388 @@
+//! `hearth core`, `edge` and `worker`: one node of a real deployment, alone in its process.
+//!
+//! | module | what |
+//! |---|---|
+//! | [`config`] | the file that it is started with |
+//! | [`site`] | what that file leads to: the world, the addresses, the certificate |
+//! | [`store`] | a core's cluster: found, checked, watched |
+//! | [`access`] | by what a core and its cluster prove who they are |
+//! | [`losses`] | regions, datacenters and redundancy that are lost |
+//! | [`peers`] | looks the names of the other nodes up, again and again |
+//! | [`lifecycle`] | whether it starts, serves, drains or ends |
+//! | [`status`] | `/readyz` and `/status` |
+//! | [`operator`] | orders of operators |
+//! | [`console`], [`reports`] | the whole mesh as this node shows it, and how it asks the others |
+//! | [`origins`] | the web pages that may use an edge |
+//! | [`proxies`] | the proxies that an edge believes |
+//! | [`redis`] | the servers that keep the soft state of an edge's region |
+//! | [`reload`] | what can change while it runs |
+//! | [`tls`] | by what an edge proves its name to clients |
+//! | [`trust`] | the keys by which an edge accepts tokens |
+//!
+//! [`crate::assembly`] puts the node itself together, as it does for `hearth up`. The admin
+//! endpoint answers from the first moment, so that a node that waits for its store says so.
+
+mod access;
+pub(crate) mod config;
+mod console;
+mod lifecycle;
+mod losses;
+mod operator;
+pub mod origins;
+mod peers;
+mod proxies;
+mod redis;
+mod reload;
+mod reports;
+pub(crate) mod site;
+mod status;
+pub(crate) mod store;
+mod tls;
+mod trust;
+
+use std::path::PathBuf;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use ::store::scylla::Scylla;
+use admin::console::{Meters, Recorder};
+use admin::{Admin, AdminOptions, Operator as _, Steering};
+use anyhow::{Context as _, bail};
+use mesh::MeshOptions;
+use net::{Net, OsNet};
+use tasks::{Signal, Signals, Tasks};
+use tokio::sync::watch;
+use topology::Addresses;
+use wire::version::Features;
+
+use self::config::{CoreConfig, EdgeConfig, Role};
+pub use self::config::{core_example, edge_example, worker_example};
+use self::lifecycle::Lifecycle;
+use self::losses::Losses;
+use self::site::Site;
+use self::store::Health;
+use self::trust::TrustAnchors;
+use crate::assembly::{CorePlan, EdgePlan, Node, PartPlan, Plan};
+use crate::services::Services;
+
+/// Tasks that only look may take so long to end.
+const END_WAIT: Duration = Duration::from_secs(1);
+
+/// One core of a real deployment: sequences, persists, feeds
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth core --config core.toml\n\nSIGTERM hands its \
+                        shards over and ends it; a second one ends it at once. SIGHUP reads its files again."
+)]
+pub struct CoreOptions {
+    /// The file that says who it is and where everything lies
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// One edge of a real deployment: where clients connect
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth admin config edge > edge.toml\n  hearth edge --config edge.toml\n\nSIGTERM sends its \
+                        sessions elsewhere and ends it; a second one ends it at once. SIGHUP reads its files again."
+)]
+pub struct EdgeOptions {
+    /// The file that says who it is and where everything lies
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// One worker of a real deployment: runs push, search, media, hooks or moderation outside the cores
+#[derive(clap::Args, Debug)]
+#[command(
+    after_help = "Examples:\n  hearth admin config worker > worker.toml\n  hearth worker --config worker.toml\n\nSIGTERM \
+                        hands its shards to the other workers and ends it; a second one ends it at once."
+)]
+pub struct WorkerOptions {
+    /// The file that says who it is and where everything lies
+    #[arg(long, value_name = "FILE")]
+    config: PathBuf,
+}
+
+/// Runs until it is asked to end.
+///
+/// # Errors
+/// When it cannot start, or was made to end at once.
+pub fn core(options: &CoreOptions) -> anyhow::Result<()> {
+    run(Role::Core(CoreConfig::read(&options.config)?))
+}
+
+/// Runs until it is asked to end.
+///
+/// # Errors
+/// When it cannot start, or was made to end at once.
+pub fn edge(options: &EdgeOptions) -> anyhow::Result<()> {
+    run(Role::Edge(EdgeConfig::read(&options.config)?))
+}
+
+/// Runs until it is asked to end.
+///
+/// # Errors
+/// When it cannot start, or was made to end at once.
+pub fn worker(options: &WorkerOptions) -> anyhow::Result<()> {
+    let config = CoreConfig::read(&options.config)?;
+    if config.services.file.is_none() {
+        let file = options.config.display();
+        bail!("{file}: a worker needs services: add [services] file = \"services.toml\"");
+    }
+    run(Role::Worker(config))
+}
+
+fn run(role: Role) -> anyhow::Result<()> {
+    let log = &role.common().log;
+    admin::telemetry::init(log.format, &log.level);
+    admin::telemetry::metrics();
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+    let outcome = runtime.block_on(Box::pin(live(role)));
+    runtime.shutdown_timeout(END_WAIT);
+    outcome
+}
+
+/// What runs in this process; cheap to clone.
+#[derive(Clone)]
+struct Process {
+    shared: Arc<Shared>,
+}
+
+struct Shared {
+    site: Site,
+    role: Role,
+    addresses: watch::Sender<Arc<Addresses>>,
+    /// Not there while it starts.
+    node: OnceLock<Node>,
+    lifecycle: Lifecycle,
+    /// A core's connection to its store; not there while it starts.
+    store: OnceLock<Scylla>,
+    health: Arc<Health>,
+    losses: Arc<Losses>,
+    recorder: Arc<Recorder>,
+    /// An edge's keys.
+    trust: Option<TrustAnchors>,
+    tasks: Tasks,
+}
+
+async fn live(role: Role) -> anyhow::Result<()> {
+    let mut signals = Signals::listen().context("signals")?;
+    let process = Process::new(role)?;
+    let admin = process.admin().await?;
+    tokio::select! {
+        started = process.start() => started?,
+        () = asked_to_stop(&mut signals) => return Ok(()),
+    }
+    loop {
+        match signals.next().await {
+            Signal::Stop => break,
+            Signal::Reload => {
+                let process = process.clone();
+                tokio::task::spawn_blocking(move || process.reload()).await.context("a reload")?;
+            }
+        }
+    }
+    tokio::select! {
+        () = process.end() => {}
+        () = asked_to_stop(&mut signals) => bail!("asked twice to end: ended at once, with nothing handed over"),
+    }
+    if let Some(store) = process.shared.store.get() {
+        store.close();
+    }
+    admin.stop(END_WAIT).await;
+    tracing::info!("ended in order");
+    Ok(())
+}
+
+async fn asked_to_stop(signals: &mut Signals) {
+    while signals.next().await != Signal::Stop {}
+}
+
+impl Process {
+    fn node(&self) -> anyhow::Result<&Node> {
+        self.shared.node.get().context("the node is still starting")
+    }
+
+    /// Reads everything that can be wrong before anything runs.
+    fn new(role: Role) -> anyhow::Result<Self> {
+        let site = Site::read(role.common(), role.node_role())?;
+        let trust = match &role {
+            Role::Core(_) | Role::Worker(_) => None,
+            Role::Edge(config) => {
+                tls::read(&config.edge, &site)?;
+                Some(TrustAnchors::load(&config.auth, &site)?)
+            }
+        };
+        let addresses = watch::Sender::new(Arc::new(site.addresses()?));
+        let (node, tasks) = (OnceLock::new(), Tasks::new("process"));
+        let (world, now_ms) = (Arc::clone(&site.world), tasks::clock::unix_ms());
+        let recorder = Arc::new(Recorder::new(site.node.clone(), world, Meters::current(), now_ms));
+        let shared = Shared {
+            site,
+            role,
+            addresses,
+            node,
+            lifecycle: Lifecycle::default(),
+            store: OnceLock::new(),
+            health: Arc::default(),
+            losses: Arc::default(),
+            recorder,
+            trust,
+            tasks,
+        };
+        Ok(Self { shared: Arc::new(shared) })
+    }
+
+    async fn admin(&self) -> anyhow::Result<Admin> {
+        let config = &self.shared.role.common().admin;
+        let bind = config.bind;
+        let listener = OsNet
+            .listen(bind)
+            .await
+            .with_context(|| format!("[admin] bind: cannot listen on {bind}"))?;
+        let token = config.token_file.as_deref().map(site::secret).transpose()?;
+        let console = Some(self.console(token.clone()));
+        let steering = Some(Steering { operator: Arc::new(self.clone()), token });
+        let mut hosts = config.hosts.clone();
+        hosts.push(self.shared.site.own.mesh.host.clone());
+        let (ready, status) = (self.clone(), self.clone());
+        let (readiness, status) =
+            (Arc::new(move || ready.readiness()), Arc::new(move || status.status()));
+        Ok(Admin::start(AdminOptions { listener, readiness, status, steering, console, hosts })?)
+    }
+
+    /// Starts the node.
+    async fn start(&self) -> anyhow::Result<()> {
+        let shared = &self.shared;
+        let site = &shared.site;
+        let net: Arc<dyn Net> = Arc::new(OsNet);
+        let part = match &shared.role {
+            Role::Core(config) => PartPlan::Core(self.core_plan(config).await?),
+            Role::Worker(config) => PartPlan::Worker(self.core_plan(config).await?),
+            Role::Edge(config) => PartPlan::Edge(self.edge_plan(config)?),
+        };
+        let bind = site.mesh_bind(&shared.role.common().mesh);
+        let mut mesh =
+            MeshOptions::new(site.node.clone(), site.identity()?, bind, Arc::clone(&net));
+        mesh.features = Features::all_but(&shared.role.common().mesh.withhold_features);
+        mesh.admission = site.admission(&shared.addresses.borrow())?;
+        mesh.world = site.world.claim();
+        mesh.advertise = Some(peers::own(&*net, &site.own.mesh, bind).await?);
+        let node = Node::start(Plan { world: Arc::clone(&site.world), mesh, part }).await?;
+        let follow = peers::follow(
+            node.mesh.clone(),
+            net,
+            bind,
+            shared.addresses.subscribe(),
+            shared.tasks.stopping(),
+        );
+        shared.tasks.spawn("peers", follow);
+        let regions = losses::watch_regions(
+            node.clone(),
+            Arc::clone(&site.world),
+            shared.addresses.subscribe(),
+            Arc::clone(&shared.losses),
+            shared.tasks.stopping(),
+        );
+        shared.tasks.spawn("regions", regions);
+        if shared.node.set(node.clone()).is_err() {
+            bail!("the node was started twice");
+        }
+        shared.lifecycle.begin();
+        self.start_reporting(node);
+        self.tell_of_mesh();
+        tracing::info!(node = %site.name, id = %site.node, region = %site.region, "started");
+        Ok(())
+    }
+
+    /// Waits for its store.
+    async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
+        let (shared, site) = (&self.shared, &self.shared.site);
+        let services = Services::read(config.services.file.as_deref())?;
+        let (connection, store) = store::open(config, site, &shared.health).await?;
+        let watch = store::watch(
+            store.clone(),
+            store::kinds(&site.world, site.node.region),
+            Arc::clone(&shared.health),
+            shared.tasks.stopping(),
+        );
+        shared.tasks.spawn("store", watch);
+        let datacenters = losses::watch_store(
+            connection.clone(),
+            Arc::clone(&site.world),
+            config.store.datacenters.values().cloned().collect(),
+            Arc::clone(&shared.losses),
+            shared.tasks.stopping(),
+        );
+        shared.tasks.spawn("datacenters", datacenters);
+        if shared.store.set(connection).is_err() {
+            bail!("the node was started twice");
+        }
+        Ok(CorePlan { store, limits: config.limits.limits(), services })
+    }
+
+    /// What dashboards compare over all nodes: the world, and when certificates end.
+    fn tell_of_mesh(&self) {
+        let Some(node) = self.shared.node.get() else { return };
+        let digest = format!("{:016x}", node.mesh.world().digest);
+        metrics::gauge!("hearth_world_info", "digest" => digest).set(1.0);
+        #[expect(clippy::cast_precision_loss, reason = "seconds since 1970 fit")]
+        let ends_at = node.mesh.certificate_ends_at() as f64;
+        metrics::gauge!("hearth_certificate_ends_seconds").set(ends_at);
+    }
+
+    fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {
+        let shared = &self.shared;
+        let url = shared.site.own.url.clone().context("an edge of nodes.toml has a url")?;
+        let trust = shared.trust.as_ref().context("an edge has keys")?;
+        let addresses = shared.addresses.subscribe();
+        let (more, known) = (config.edge.origins.clone(), shared.addresses.subscribe());
+        let options = edge::EdgeOptions {
+            tls: tls::read(&config.edge, &shared.site)?,
+            proxies: config.edge.proxies(),
+            public_url: url,
+            regional: redis::regional(&config.redis, &shared.site.world, shared.site.node.region)?,
+            limits: config.limits.limits(),
+            origins: Arc::new(move |origin| origins::allows(&more, &known.borrow(), origin)),
+            fetch: Some(crate::assembly::fetch),
+            web: crate::pages::chat(),
+            dev_login: None,
+            verifier: Arc::new(trust.verifier(&shared.site.world, &shared.site)?),
+        };
+        Ok(EdgePlan {
+            bind: config.edge.bind,
+            options,
+            edges: Box::new(move |mesh| {
+                let membership = mesh.membership();
+                Arc::new(move || {
+                    let (addresses, living) = (addresses.borrow(), membership.borrow());
+                    let open = addresses.edges().filter(|(node, ..)| living.is_serving(node));
+                    open.map(|(_, region, url)| (region, url.to_owned())).collect()
+                })
+            }),
+        })
+    }
+
+    /// Hands over what it has, within a bound, and ends the node.
+    async fn end(&self) {
+        let shared = &self.shared;
+        let Some(node) = shared.node.get() else { return };
+        let bounds = &shared.role.common().shutdown;
+        shared.lifecycle.end();
+        tracing::info!(within_s = bounds.drain_seconds, "ending: handing over");
+        let drain = node.drain(shared.role.spread());
+        if tokio::time::timeout(Duration::from_secs(bounds.drain_seconds), drain).await.is_err() {
+            tracing::warn!(
+                shards = node.serves().len(),
+                sessions = node.sessions(),
+                "not all was taken over in time"
+            );
+        }
+        shared.tasks.stop(END_WAIT).await;
+        node.stop(Duration::from_secs(bounds.stop_seconds)).await;
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,89 @@
+//! What the members of a room agree on, and what they have pinned.
+
+use cli_io::text::harmless;
+use wire::client::event::{SettingsPayload, UpdatedPayload};
+
+use super::{Room, Shown};
+
+impl Room {
+    /// As it is now.
+    pub(super) fn agreed(&mut self, settings: &SettingsPayload) {
+        self.topic = settings.topic.as_deref().map(harmless);
+        self.pins.clone_from(&settings.pins);
+    }
+
+    /// Takes what changed, and says it in words.
+    pub(super) fn agree(&mut self, update: &UpdatedPayload) -> Vec<String> {
+        let mut words = Vec::new();
+        if let Some(name) = &update.name {
+            let title = format!("#{}", harmless(name));
+            words.push(format!("is now {title}"));
+            self.title = title;
+        }
+        if let Some(topic) = &update.topic {
+            self.topic = (!topic.is_empty()).then(|| harmless(topic));
+            words.push(format!("topic: {}", self.topic.as_deref().unwrap_or("none")));
+        }
+        if let Some(pins) = &update.pins {
+            let known = std::mem::replace(&mut self.pins, pins.clone());
+            let who = harmless(update.by.as_deref().unwrap_or("somebody"));
+            let (new, gone) = (
+                pins.iter().find(|pin| !known.contains(pin)),
+                known.iter().find(|pin| !pins.contains(pin)),
+            );
+            words.extend(new.map(|seq| format!("{who} has pinned: {}", self.line(*seq))));
+            words.extend(gone.map(|seq| format!("{who} has unpinned: {}", self.line(*seq))));
+        }
+        words
+    }
+
+    /// The number of the last message with this text, of the user alone or of anybody.
+    pub(in super::super) fn last_with(&self, text: &str, mine: bool) -> Option<u64> {
+        let is_meant = |shown: &Shown| {
+            !shown.amendments.is_deleted()
+                && shown.body.contains(text)
+                && (!mine || shown.delivery.is_some())
+        };
+        let mut latest = self.messages.iter().rev();
+        latest.find(|(_, shown)| is_meant(shown)).map(|(seq, _)| *seq)
+    }
+
+    /// The number of the last message that is not the user's own.
+    pub(in super::super) fn last_of_others(&self) -> Option<u64> {
+        let mut latest = self.messages.iter().rev();
+        latest.find(|(_, shown)| shown.delivery.is_none()).map(|(seq, _)| *seq)
+    }
+
+    /// The last message of somebody else with this text: its number, and it as a line.
+    pub(in super::super) fn reportable(&self, text: &str) -> Option<(u64, String)> {
+        let (seq, _) = self.messages.iter().rfind(|(_, shown)| {
+            shown.delivery.is_none() && !shown.amendments.is_deleted() && shown.body.contains(text)
+        })?;
+        Some((*seq, self.line(*seq)))
+    }
+
+    /// The number of the message that began the thread of this one, or would begin it.
+    pub(in super::super) fn thread_of(&self, seq: u64) -> u64 {
+        self.messages.get(&seq).and_then(|shown| shown.thread).unwrap_or(seq)
+    }
+
+    /// What is pinned, a line each.
+    pub(in super::super) fn pinned(&self) -> Vec<String> {
+        self.pins.iter().map(|seq| self.line(*seq)).collect()
+    }
+
+    /// The beginning of a message, before a reply to it.
+    pub(super) fn quote(&self, seq: u64) -> String {
+        const SHOWN: usize = 40;
+        let line = self.line(seq).replace('\n', " ");
+        let end = if line.chars().count() > SHOWN { "…" } else { "" };
+        format!("↳ {}{end} ·", line.chars().take(SHOWN).collect::<String>())
+    }
+
+    fn line(&self, seq: u64) -> String {
+        match self.messages.get(&seq) {
+            Some(shown) => format!("{}: {}", shown.sender, shown.body),
+            None => format!("message {seq}, further back"),
+        }
+    }
+}

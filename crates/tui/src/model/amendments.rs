@@ -1,0 +1,144 @@
+//! What became of messages: edits, deletions, reactions. And who writes right now.
+
+use std::collections::BTreeMap;
+use std::time::{Duration, Instant};
+
+use cli_io::text::harmless;
+use wire::ConversationId;
+use wire::client::event::{
+    DeletedPayload, EditedPayload, MessagePayload, ReactionPayload, TypingPayload, TypingState,
+};
+
+use super::{Model, News, with_files};
+
+/// Kinds of reactions shown of one message.
+const REACTIONS_SHOWN: usize = 8;
+/// Users who are shown as writing in one room.
+const WRITERS_MAX: usize = 20;
+
+/// What was done to a message.
+#[derive(Default)]
+pub(in super::super) struct Amendments {
+    is_edited: bool,
+    is_deleted: bool,
+    /// How many users react with each.
+    reactions: BTreeMap<String, u32>,
+}
+
+impl Amendments {
+    pub(super) fn of(message: &MessagePayload) -> Self {
+        let reactions = message.reactions.iter();
+        Self {
+            is_edited: message.edited_ts_ms.is_some(),
+            is_deleted: message.deleted,
+            reactions: reactions.map(|entry| (harmless(&entry.emoji), entry.count)).collect(),
+        }
+    }
+
+    pub(super) fn is_deleted(&self) -> bool {
+        self.is_deleted
+    }
+
+    /// In a few words.
+    pub(in super::super) fn words(&self) -> Option<String> {
+        let mut words = Vec::new();
+        if self.is_deleted {
+            words.push("deleted".to_owned());
+        } else if self.is_edited {
+            words.push("edited".to_owned());
+        }
+        let reactions = self.reactions.iter().take(REACTIONS_SHOWN);
+        words.extend(reactions.map(|(emoji, count)| format!("{emoji} {count}")));
+        (!words.is_empty()).then(|| words.join(" "))
+    }
+}
+
+impl Model {
+    /// A message says something else.
+    pub(in super::super) fn edited(&mut self, id: ConversationId, edit: &EditedPayload) {
+        let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
+        let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
+        let who = harmless(&edit.sender);
+        self.amend(id, edit.seq, format!("{who} edited message {}: {body}", edit.seq), |shown| {
+            shown.0.clone_from(&body);
+            shown.1.is_edited = true;
+        });
+    }
+
+    /// A message is gone.
+    pub(in super::super) fn deleted(&mut self, id: ConversationId, deletion: &DeletedPayload) {
+        if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
+            room.pins.clone_from(pins);
+        }
+        let who = harmless(&deletion.sender);
+        self.amend(id, deletion.seq, format!("{who} deleted message {}", deletion.seq), |shown| {
+            shown.0.clear();
+            *shown.1 = Amendments { is_deleted: true, ..Amendments::default() };
+        });
+    }
+
+    /// A user reacts, or no longer does.
+    pub(in super::super) fn reacted(&mut self, id: ConversationId, reaction: &ReactionPayload) {
+        let ReactionPayload { seq, sender, emoji, active, count, .. } = reaction;
+        let (who, emoji) = (harmless(sender), harmless(emoji));
+        let what = if *active { "reacts to" } else { "no longer reacts to" };
+        self.amend(id, *seq, format!("{who} {what} message {seq}: {emoji}"), |shown| {
+            if *count == 0 {
+                shown.1.reactions.remove(&emoji);
+            } else {
+                shown.1.reactions.insert(emoji.clone(), *count);
+            }
+        });
+    }
+
+    /// Changes the text and the amendments of a message, if it is here.
+    fn amend(
+        &mut self,
+        id: ConversationId,
+        seq: u64,
+        news: String,
+        change: impl FnOnce((&mut String, &mut Amendments)),
+    ) {
+        let is_here = self.room().is_some_and(|room| room.id == id);
+        let Some(room) = self.room_mut(id) else { return };
+        let place = if is_here { String::new() } else { format!("[{}] ", room.title) };
+        if let Some(shown) = room.messages.get_mut(&seq) {
+            change((&mut shown.body, &mut shown.amendments));
+        }
+        self.news.push_back(News::Aside(format!("{place}{news}")));
+    }
+
+    /// A member writes, or has stopped.
+    pub(in super::super) fn typing(
+        &mut self,
+        id: ConversationId,
+        typing: &TypingPayload,
+        now: Instant,
+    ) {
+        let Some(room) = self.room_mut(id) else { return };
+        room.writers.retain(|_, until| *until > now);
+        let who = harmless(&typing.user_id);
+        if typing.state == TypingState::Stop {
+            room.writers.remove(&who);
+        } else if room.writers.len() < WRITERS_MAX {
+            room.writers.insert(who, now + Duration::from_millis(typing.expires_ms));
+        }
+    }
+
+    /// Who writes in the room that is open; none: nobody.
+    pub(in super::super) fn writing(&self, now: Instant) -> Option<String> {
+        let writers = self.room()?.writers.iter().filter(|(_, until)| **until > now);
+        let names: Vec<&str> = writers.map(|(who, _)| who.as_str()).collect();
+        match names.as_slice() {
+            [] => None,
+            [one] => Some(format!("{one} writes…")),
+            [one, other] => Some(format!("{one} and {other} write…")),
+            many => Some(format!("{} people write…", many.len())),
+        }
+    }
+
+    /// When that changes by itself.
+    pub(in super::super) fn writing_until(&self, now: Instant) -> Option<Instant> {
+        self.room()?.writers.values().filter(|until| **until > now).min().copied()
+    }
+}

@@ -1,0 +1,33 @@
+//! The files of messages, and the one that is being transferred.
+
+use cli_io::text::{harmless, harmless_lines};
+use indicatif::DecimalBytes;
+use wire::client::AttachmentPayload;
+
+use super::{Model, News, Room};
+
+impl Model {
+    pub(in super::super) fn progressed(&mut self, words: String) {
+        self.news.push_back(News::Aside(words.clone()));
+        self.transfer = Some(words);
+    }
+}
+
+impl Room {
+    /// The last file whose name has this text.
+    pub(in super::super) fn last_file(&self, text: &str) -> Option<&AttachmentPayload> {
+        let standing = self.messages.values().filter(|shown| !shown.amendments.is_deleted());
+        let mut files = standing.flat_map(|shown| &shown.files);
+        files.rfind(|file| file.name.as_deref().unwrap_or_default().contains(text))
+    }
+}
+
+/// A text and a line for each file, harmless to a terminal.
+pub(in super::super) fn with_files(body: &str, files: &[AttachmentPayload]) -> String {
+    let files = files.iter().map(|file| {
+        let name = harmless(file.name.as_deref().unwrap_or_default());
+        format!("[file {name}, {}; /save]", DecimalBytes(file.bytes.unwrap_or_default()))
+    });
+    let text = (!body.is_empty()).then(|| harmless_lines(body));
+    text.into_iter().chain(files).collect::<Vec<_>>().join("\n")
+}

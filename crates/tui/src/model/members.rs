@@ -1,0 +1,159 @@
+//! Which rooms there are, and who is in them.
+
+use std::collections::{BTreeMap, VecDeque};
+
+use cli_io::text::harmless;
+use wire::client::event::{
+    AddedPayload, GroupPayload, JoinedPayload, MemberPayload, UpdatedPayload,
+};
+use wire::client::http::InboxEntry;
+use wire::client::person::ConversationSettingsPayload;
+use wire::{ConversationId, ConversationKind};
+
+use super::{Model, News, Reading, Room};
+
+/// What the direct conversation with a user is called.
+pub(super) fn title_with(user: &str) -> String {
+    format!("@{}", harmless(user))
+}
+
+impl Model {
+    /// A conversation as it is now; its place in the list.
+    pub(in super::super) fn upsert(&mut self, group: &GroupPayload) -> usize {
+        let n = self.place(group.conversation_id, group.kind, group.name.as_deref());
+        let me = self.me.as_str();
+        let room = &mut self.rooms[n];
+        if group.kind == ConversationKind::Direct {
+            let other = group.members.iter().find(|member| member.user_id != me);
+            room.title = title_with(other.map_or(me, |member| member.user_id.as_str()));
+        }
+        room.acting_region = harmless(&group.acting_region);
+        room.epoch = room.epoch.max(group.epoch);
+        room.durability = group.durability;
+        room.member_count = group.member_count;
+        room.agreed(&group.settings);
+        room.members =
+            group.members.iter().map(|member| (member.user_id.clone(), member.clone())).collect();
+        n
+    }
+
+    /// A line of the inbox.
+    pub(in super::super) fn listed(&mut self, entry: &InboxEntry) {
+        let n = self.place(entry.conversation_id, entry.kind, entry.name.as_deref());
+        let room = &mut self.rooms[n];
+        room.unread = entry.unread;
+        room.muted_until_ms = entry.settings.muted_until_ms.unwrap_or(0);
+        if let Some(user) = &entry.counterpart {
+            room.title = title_with(user);
+        }
+    }
+
+    pub(super) fn place(
+        &mut self,
+        id: ConversationId,
+        kind: ConversationKind,
+        name: Option<&str>,
+    ) -> usize {
+        if let Some(n) = self.rooms.iter().position(|room| room.id == id) {
+            return n;
+        }
+        let title = match (kind, name) {
+            (ConversationKind::Direct, _) => "@…".to_owned(),
+            (_, Some(name)) => format!("#{}", harmless(name)),
+            (_, None) => "#…".to_owned(),
+        };
+        self.rooms.push(Room {
+            id,
+            title,
+            members: BTreeMap::new(),
+            member_count: 0,
+            acting_region: String::new(),
+            epoch: 0,
+            durability: id.shard.durability,
+            messages: BTreeMap::new(),
+            pending: Vec::new(),
+            asides: VecDeque::new(),
+            unread: 0,
+            muted_until_ms: 0,
+            reading: Reading::default(),
+            topic: None,
+            pins: Vec::new(),
+            writers: BTreeMap::new(),
+            opened: false,
+        });
+        self.rooms.len() - 1
+    }
+
+    /// The user is in it now; its place in the list.
+    pub(in super::super) fn joined(&mut self, joined: &JoinedPayload) -> usize {
+        let n = self.place(joined.conversation_id, joined.kind, joined.name.as_deref());
+        let room = &mut self.rooms[n];
+        room.acting_region = harmless(&joined.acting_region);
+        room.epoch = room.epoch.max(joined.epoch);
+        room.member_count = joined.member_count;
+        room.agreed(&joined.settings);
+        n
+    }
+
+    /// Members came or went; what changed is told.
+    pub(in super::super) fn updated(&mut self, id: ConversationId, update: &UpdatedPayload) {
+        let Some(room) = self.room_mut(id) else { return };
+        room.epoch = room.epoch.max(update.epoch);
+        room.member_count = update.member_count.unwrap_or(room.member_count);
+        if let Some(region) = &update.acting_region {
+            room.acting_region = harmless(region);
+        }
+        for AddedPayload { user_id, role } in &update.added {
+            let joined_seq = room.last_seq().unwrap_or(0) + 1;
+            let member = MemberPayload { user_id: user_id.clone(), role: *role, joined_seq };
+            room.members.insert(user_id.clone(), member);
+        }
+        for user in &update.removed {
+            room.members.remove(user);
+        }
+        for (user, role) in &update.roles {
+            if let Some(member) = room.members.get_mut(user) {
+                member.role = *role;
+            }
+        }
+        let title = room.title.clone();
+        let mut told = room.agree(update);
+        let came = update.added.iter().map(|added| format!("+{}", added.user_id));
+        let went = update.removed.iter().map(|user| format!("-{user}"));
+        let changed = harmless(&came.chain(went).collect::<Vec<_>>().join(" "));
+        told.extend((!changed.is_empty()).then_some(changed));
+        let told: Vec<String> = told.iter().map(|words| format!("{title}: {words}")).collect();
+        told.iter().for_each(|text| room.aside(text.clone()));
+        self.news.extend(told.into_iter().map(News::Aside));
+    }
+
+    /// What the user wants of a room, perhaps said on another device.
+    pub(in super::super) fn configured(
+        &mut self,
+        id: ConversationId,
+        settings: &ConversationSettingsPayload,
+    ) {
+        if let Some(room) = self.room_mut(id) {
+            room.muted_until_ms = settings.muted_until_ms.unwrap_or(0);
+        }
+    }
+
+    /// The user wants the room before the others, or as one of them.
+    pub(in super::super) fn put_first(&mut self, id: ConversationId) {
+        let open = self.room().map(|room| room.id);
+        let Some(n) = self.rooms.iter().position(|room| room.id == id) else { return };
+        self.rooms[..=n].rotate_right(1);
+        self.current = open.and_then(|open| self.rooms.iter().position(|room| room.id == open));
+    }
+
+    pub(in super::super) fn left(&mut self, id: ConversationId) {
+        let Some(n) = self.rooms.iter().position(|room| room.id == id) else { return };
+        let title = self.rooms.remove(n).title;
+        self.current = match self.current {
+            Some(current) if current == n => None,
+            Some(current) if current > n => Some(current - 1),
+            other => other,
+        };
+        self.aside(format!("you are no longer in {title}"));
+    }
+}

@@ -1,0 +1,208 @@
+//! What was said, and what became of one's own.
+
+use std::collections::BTreeSet;
+
+use cli_io::text::{harmless, harmless_lines};
+use client::Ack;
+use wire::client::AttachmentPayload;
+use wire::client::event::MessagePayload;
+use wire::client::http::HistoryResponse;
+use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId};
+
+use super::amendments::Amendments;
+use super::members::title_with;
+use super::{Model, News, with_files};
+
+/// Messages kept of one room.
+const MESSAGES_MAX: usize = 5_000;
+
+/// A message in its place.
+pub(in super::super) struct Shown {
+    pub(in super::super) sender: String,
+    pub(in super::super) time: String,
+    /// Its lines, harmless to a terminal.
+    pub(in super::super) body: String,
+    pub(super) files: Vec<AttachmentPayload>,
+    /// One's own.
+    pub(in super::super) delivery: Option<Durability>,
+    /// The message that began its thread.
+    pub(super) thread: Option<u64>,
+    /// The message that it replies to, in a few words.
+    pub(in super::super) replies_to: Option<String>,
+    pub(in super::super) amendments: Amendments,
+}
+
+/// A message on its way.
+pub(in super::super) struct Pending {
+    pub(super) message_id: String,
+    pub(in super::super) body: String,
+    pub(in super::super) state: Delivery,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in super::super) enum Delivery {
+    Sending,
+    Durable { seq: u64, durability: Durability },
+}
+
+impl Model {
+    /// Takes a message, live or of history. Returns whether the view of its room is to be asked
+    /// for: the room is new, or another owner serves it.
+    pub(in super::super) fn message(
+        &mut self,
+        id: ConversationId,
+        message: &MessagePayload,
+        live: bool,
+    ) -> bool {
+        let known = self.rooms.len();
+        let n = self.place(id, id.kind, None);
+        let here = self.current == Some(n);
+        let time = self.clock(message.ts_ms);
+        let mine = message.sender == self.me.as_str();
+        let room = &mut self.rooms[n];
+        // Its view may not be here yet.
+        if id.kind == ConversationKind::Direct && !mine {
+            room.title = title_with(&message.sender);
+        }
+        let view_is_stale = live && message.epoch > room.epoch;
+        room.epoch = room.epoch.max(message.epoch);
+        if let Some(shown) = room.messages.get_mut(&message.seq) {
+            // History shows messages as they are now.
+            if !live {
+                (shown.body, shown.amendments) = (body_of(message), Amendments::of(message));
+            }
+            return view_is_stale;
+        }
+        let pending =
+            room.pending.iter().position(|pending| pending.message_id == message.message_id);
+        let pending = pending.map(|at| room.pending.remove(at));
+        let shown = Shown {
+            sender: sender_of(message),
+            files: message.content.attachments.clone(),
+            time,
+            body: body_of(message),
+            delivery: mine.then_some(room.durability),
+            thread: message.content.thread,
+            replies_to: message
+                .content
+                .reply_to
+                .or(message.content.thread)
+                .map(|to| room.quote(to)),
+            amendments: Amendments::of(message),
+        };
+        room.writers.remove(&shown.sender);
+        let is_muted = !here && message.ts_ms < room.muted_until_ms;
+        // One's own was told when it became durable.
+        if !is_muted && pending.as_ref().is_none_or(|pending| pending.state == Delivery::Sending) {
+            let (time, sender) = (shown.time.clone(), shown.sender.clone());
+            let words = shown.amendments.words().map(|words| format!("({words})"));
+            let parts = [shown.replies_to.clone(), Some(shown.body.clone()), words];
+            let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
+            let body = parts.collect::<Vec<_>>().join(" ");
+            self.news.push_back(match pending {
+                Some(_) => {
+                    News::Delivered { seq: message.seq, time, body, durability: room.durability }
+                }
+                None => {
+                    News::Message { room: (!here).then(|| room.title.clone()), time, sender, body }
+                }
+            });
+        }
+        room.messages.insert(message.seq, shown);
+        while room.messages.len() > MESSAGES_MAX {
+            room.messages.pop_first();
+        }
+        if live && !here && !mine {
+            room.unread += 1;
+        }
+        view_is_stale || self.rooms.len() > known
+    }
+
+    /// Tells what was said in a thread.
+    pub(in super::super) fn thread(&mut self, page: &HistoryResponse) {
+        for message in &page.messages {
+            let (time, sender) = (self.clock(message.ts_ms), harmless(&message.sender));
+            let begins = if message.content.thread.is_none() { "thread" } else { "     ↳" };
+            self.aside(format!("{begins} {time} {sender}: {}", body_of(message)));
+        }
+        if page.has_more {
+            self.aside("and more before".into());
+        }
+    }
+
+    /// The members of the room whom a text names: `@bob`.
+    pub(in super::super) fn mentioned(&self, body: &str) -> Vec<String> {
+        let Some(room) = self.room() else { return Vec::new() };
+        let names = body.split_whitespace().filter_map(|word| word.strip_prefix('@'));
+        let named = names.filter_map(|name| {
+            let bare = name.trim_end_matches(|c: char| c.is_ascii_punctuation());
+            [name, bare].into_iter().find(|name| room.members.contains_key(*name))
+        });
+        named.map(str::to_owned).collect::<BTreeSet<_>>().into_iter().collect()
+    }
+
+    /// One's own message goes on its way.
+    pub(in super::super) fn sending(
+        &mut self,
+        id: ConversationId,
+        client_msg_id: &ClientMsgId,
+        body: &str,
+    ) -> String {
+        let message_id = MessageId::derive(&id, &self.me, client_msg_id).to_string();
+        let pending = Pending {
+            message_id: message_id.clone(),
+            body: harmless_lines(body),
+            state: Delivery::Sending,
+        };
+        if let Some(room) = self.room_mut(id) {
+            room.pending.push(pending);
+        }
+        message_id
+    }
+
+    /// What became of it.
+    pub(in super::super) fn sent(
+        &mut self,
+        id: ConversationId,
+        message_id: &str,
+        outcome: Result<&Ack, String>,
+    ) {
+        let time = outcome.as_ref().ok().map(|ack| self.clock(ack.ts_ms)).unwrap_or_default();
+        let Some(room) = self.rooms.iter_mut().find(|room| room.id == id) else { return };
+        // It may have been shown back before its ack.
+        let at = room.pending.iter().position(|pending| pending.message_id == message_id);
+        let Some(at) = at else { return };
+        match outcome {
+            Ok(ack) => {
+                let pending = &mut room.pending[at];
+                let (seq, durability) = (ack.seq, ack.durability);
+                pending.state = Delivery::Durable { seq, durability };
+                self.news.push_back(News::Delivered {
+                    seq,
+                    time,
+                    body: pending.body.clone(),
+                    durability,
+                });
+            }
+            Err(why) => {
+                let body = harmless(&room.pending.remove(at).body);
+                let text = format!("✗ not sent: {body} ({})", harmless(&why));
+                room.aside(text.clone());
+                self.news.push_back(News::Aside(text));
+            }
+        }
+    }
+}
+
+/// A hook chooses its name freely, so the mark comes first.
+pub(super) fn sender_of(message: &MessagePayload) -> String {
+    let name = harmless(message.username.as_ref().unwrap_or(&message.sender));
+    if message.bot { format!("[bot] {name}") } else { name }
+}
+
+pub(super) fn body_of(message: &MessagePayload) -> String {
+    match &message.body_kind {
+        Some(kind) => format!("({} message)", harmless(kind)),
+        None => with_files(&message.content.body, &message.content.attachments),
+    }
+}

@@ -1,0 +1,32 @@
+//! Hits, and the messages around one.
+
+use cli_io::text::harmless;
+use client::http::SearchPage;
+use wire::client::event::MessagePayload;
+
+use super::Model;
+use super::messages::{body_of, sender_of};
+
+impl Model {
+    pub(in super::super) fn hits(&mut self, page: &SearchPage) {
+        for (number, hit) in (1..).zip(&page.hits) {
+            let room = self.rooms.iter().find(|room| room.id == hit.conversation_id);
+            let title = room.map_or("", |room| &room.title);
+            let day = self.local(hit.ts_ms).map(|at| at.date().to_string()).unwrap_or_default();
+            let line = format!("{number}. {title} {day} {}: {}", hit.sender, hit.marked("«", "»"));
+            self.aside(harmless(&line));
+        }
+        let end = if page.hits.is_empty() { "nothing was found" } else { "/jump N goes there" };
+        let older = if page.next.is_some() { "; add words to reach older hits" } else { "" };
+        let gaps = if page.complete { "" } else { "; not all could be searched just now" };
+        self.aside(format!("{end}{older}{gaps}"));
+    }
+
+    pub(in super::super) fn around(&mut self, seq: u64, messages: &[MessagePayload]) {
+        for message in messages.iter().filter(|message| !message.deleted) {
+            let mark = if message.seq == seq { '▶' } else { '│' };
+            let (time, body) = (self.clock(message.ts_ms), body_of(message).replace('\n', " "));
+            self.aside(format!("{mark} {time} {}: {body}", sender_of(message)));
+        }
+    }
+}

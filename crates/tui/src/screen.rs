@@ -1,0 +1,242 @@
+//! Full screen: keys in, frames out.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use cli_io::interrupt::{Interrupted, Interrupts};
+use cli_io::out;
+use client::{Event, Events};
+use crossterm::event::{Event as Input, KeyCode, KeyEvent, KeyEventKind, KeyModifiers};
+use wire::ConversationId;
+
+use super::compose::Composer;
+use super::draw::{self, Scroll};
+use super::talk::{Flow, Talk};
+use super::terminal::{Screen, hangup, keys};
+
+/// Events and keys that are handled before the next frame: a burst is drawn once, and a stream that
+/// does not end is still drawn.
+const BURST_MAX: usize = 512;
+
+/// What the user is writing and looking at.
+struct View {
+    composer: Composer,
+    /// What was begun in other rooms.
+    drafts: HashMap<ConversationId, Composer>,
+    scroll: Scroll,
+}
+
+/// Talks until the user leaves.
+///
+/// # Errors
+/// When the terminal cannot be used or is gone, a signal ends the program, the mesh shuts the user
+/// out, or what was sent last is not acknowledged.
+pub(super) async fn run(mut talk: Talk, mut events: Events) -> anyhow::Result<()> {
+    // Listens first: a signal that comes while the terminal is taken would leave it so.
+    let all = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
+    let mut interrupts = Interrupts::listen(&all)?;
+    let mut screen = Screen::take()?;
+    let left = tokio::select! {
+        left = show(&mut screen, &mut talk, &mut events) => left,
+        interrupted = interrupts.next() => Err(interrupted.into()),
+    };
+    drop(screen);
+    let outcome = match left {
+        Ok(()) => tokio::select! {
+            sent = send_rest(&mut talk, &mut events) => sent,
+            interrupted = interrupts.next() => Err(interrupted.into()),
+        },
+        Err(error) => Err(error),
+    };
+    talk.close().await;
+    outcome
+}
+
+/// Waits for the messages that are on their way. What failed before, the user has seen.
+async fn send_rest(talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+    talk.forgive();
+    if talk.sending() > 0 {
+        out::note("the last messages are on their way; Ctrl-C leaves without them");
+    }
+    while talk.sending() > 0 {
+        tokio::select! {
+            outcome = talk.outcome() => { talk.settle(outcome); }
+            Some(event) = events.next() => { talk.event(event); }
+        }
+    }
+    talk.judge()
+}
+
+async fn show(screen: &mut Screen, talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+    let (mut hangup, mut keys) = (hangup()?, keys());
+    let mut view =
+        View { composer: Composer::new(), drafts: HashMap::new(), scroll: Scroll::default() };
+    loop {
+        // The screen shows the model itself.
+        talk.model.news().for_each(drop);
+        let View { composer, scroll, .. } = &mut view;
+        screen.0.draw(|frame| *scroll = draw::draw(frame, &talk.model, composer, *scroll))?;
+        if std::mem::take(&mut talk.model.bell.is_due) {
+            screen.ring()?;
+        }
+        if scroll.lines == 0 {
+            talk.seen();
+        }
+        // Nobody says that a member has stopped writing: it is over by itself.
+        let stops_writing = talk.model.writing_until(Instant::now());
+        let flow = tokio::select! {
+            () = over(stops_writing) => Flow::On,
+            Some(event) = events.next() => take(event, talk, events),
+            outcome = talk.outcome() => talk.settle(outcome),
+            Some(input) = keys.recv() => {
+                let mut burst = vec![input?];
+                while burst.len() < BURST_MAX && let Ok(input) = keys.try_recv() {
+                    burst.push(input?);
+                }
+                view.take(burst, talk)
+            }
+            _ = &mut hangup => return Err(Interrupted::Hangup.into()),
+        };
+        match flow {
+            Flow::On => {}
+            Flow::Quit => return Ok(()),
+            Flow::ShutOut => return talk.judge(),
+        }
+    }
+}
+
+async fn over(at: Option<Instant>) {
+    match at {
+        // A little later, so that it is over then.
+        Some(at) => tokio::time::sleep_until((at + Duration::from_millis(1)).into()).await,
+        None => std::future::pending().await,
+    }
+}
+
+/// An event, and those that are there already.
+fn take(event: Event, talk: &mut Talk, events: &mut Events) -> Flow {
+    let mut flow = talk.event(event);
+    for _ in 0..BURST_MAX {
+        if flow != Flow::On {
+            break;
+        }
+        let Some(event) = events.try_next() else { break };
+        flow = talk.event(event);
+    }
+    flow
+}
+
+impl View {
+    /// Handles what was typed since the last frame, until the user leaves.
+    fn take(&mut self, burst: Vec<Input>, talk: &mut Talk) -> Flow {
+        // Characters that follow each other are inserted at once: a terminal that does not mark what
+        // is pasted sends thousands.
+        let mut typed = String::new();
+        for input in burst {
+            if let Input::Key(key) = &input
+                && let Some(c) = character(key)
+            {
+                typed.push(c);
+                continue;
+            }
+            self.write(&std::mem::take(&mut typed), talk);
+            let flow = match input {
+                Input::Key(key) if key.kind != KeyEventKind::Release => {
+                    let before = open_room(talk);
+                    let flow = self.press(key, talk);
+                    self.moved(before, open_room(talk));
+                    flow
+                }
+                Input::Paste(text) => {
+                    if let Err(error) = self.composer.paste(&text) {
+                        talk.model.aside(format!("not pasted: {error}"));
+                    }
+                    Flow::On
+                }
+                // The next frame has the new size.
+                _ => Flow::On,
+            };
+            if flow != Flow::On {
+                return flow;
+            }
+        }
+        self.write(&typed, talk);
+        talk.writes(!self.composer.is_empty());
+        Flow::On
+    }
+
+    /// The user has gone from a room to another: each keeps what was begun there.
+    fn moved(&mut self, from: Option<ConversationId>, to: Option<ConversationId>) {
+        if let (Some(from), Some(to)) = (from, to)
+            && from != to
+        {
+            let there = self.drafts.remove(&to).unwrap_or_else(Composer::new);
+            let begun = std::mem::replace(&mut self.composer, there);
+            self.drafts.insert(from, begun);
+        }
+    }
+
+    fn write(&mut self, typed: &str, talk: &mut Talk) {
+        if typed.is_empty() {
+            return;
+        }
+        if let Err(error) = self.composer.insert(typed) {
+            talk.model.aside(format!("not written: {error}"));
+        }
+    }
+
+    fn press(&mut self, key: KeyEvent, talk: &mut Talk) -> Flow {
+        let control = key.modifiers.contains(KeyModifiers::CONTROL);
+        let newline = key.modifiers.intersects(KeyModifiers::ALT | KeyModifiers::SHIFT);
+        match key.code {
+            KeyCode::Char('c') if control => return Flow::Quit,
+            KeyCode::Char('d') if control && self.composer.is_empty() => return Flow::Quit,
+            KeyCode::Char('n') if control => self.turn(talk, 1),
+            KeyCode::Char('p') if control => self.turn(talk, -1),
+            KeyCode::Char('j') if control => self.write("\n", talk),
+            KeyCode::Enter if newline => self.write("\n", talk),
+            KeyCode::Tab => self.turn(talk, 1),
+            KeyCode::BackTab => self.turn(talk, -1),
+            KeyCode::PageUp => {
+                let more =
+                    talk.model.room().and_then(|room| room.first_seq()).is_some_and(|seq| seq > 1);
+                if self.scroll.is_top && more {
+                    talk.older();
+                }
+                self.scroll.lines += self.scroll.page;
+            }
+            KeyCode::PageDown => {
+                self.scroll.lines = self.scroll.lines.saturating_sub(self.scroll.page);
+            }
+            KeyCode::Enter => {
+                self.scroll.lines = 0;
+                return talk.enter(&self.composer.enter());
+            }
+            _ => self.composer.press(key),
+        }
+        Flow::On
+    }
+
+    /// To the next room, or the one before.
+    fn turn(&mut self, talk: &mut Talk, by: isize) {
+        let rooms = talk.model.rooms.len() as isize;
+        if rooms > 0 {
+            let now = talk.model.current.map_or(if by > 0 { -1 } else { 0 }, |n| n as isize);
+            talk.go((now + by).rem_euclid(rooms) as usize);
+            self.scroll = Scroll::default();
+        }
+    }
+}
+
+fn open_room(talk: &Talk) -> Option<ConversationId> {
+    talk.model.room().map(|room| room.id)
+}
+
+/// What a key writes.
+fn character(key: &KeyEvent) -> Option<char> {
+    let plain = (key.modifiers - KeyModifiers::SHIFT).is_empty();
+    match key.code {
+        KeyCode::Char(c) if plain && key.kind != KeyEventKind::Release => Some(c),
+        _ => None,
+    }
+}

@@ -1,0 +1,129 @@
+//! Sends and saves files while the talk goes on. A transfer counts as a message on its way.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use cli_io::text::harmless;
+use client::Http;
+use tokio::fs::{self, File};
+use wire::ConversationId;
+use wire::client::{AttachmentPayload, MessageContent};
+
+use super::{Outcome, Talk};
+
+pub(in super::super) enum Transfer {
+    Progress(String),
+    Uploaded(ConversationId, anyhow::Result<AttachmentPayload>),
+    /// Under this name.
+    Saved(anyhow::Result<String>),
+}
+
+impl Talk {
+    pub(super) fn upload(&mut self, typed: &str) {
+        let path = path_of(typed);
+        let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
+        self.here(|talk, id| {
+            let progress = talk.begin_transfer(format!("uploading {}", harmless(&name)));
+            talk.ask(move |http| async move {
+                let file = upload(&http, &path, &name, progress).await;
+                let file = file.with_context(|| format!("{} was not sent", path.display()));
+                Outcome::Transfer(Transfer::Uploaded(id, file))
+            });
+        });
+    }
+
+    pub(super) fn save(&mut self, text: &str) {
+        let Some(file) = self.model.room().and_then(|room| room.last_file(text)).cloned() else {
+            return self.failed("no such file is shown here".into());
+        };
+        let name = local_name(file.name.as_deref().unwrap_or_default());
+        let progress = self.begin_transfer(format!("saving {name}"));
+        self.ask(move |http| async move {
+            let saved = save(&http, &file.media_id, &name, progress).await;
+            let saved = saved.with_context(|| format!("{name} was not saved"));
+            Outcome::Transfer(Transfer::Saved(saved.map(|()| name)))
+        });
+    }
+
+    pub(super) fn transferred(&mut self, transfer: Transfer) {
+        let ended = match transfer {
+            Transfer::Progress(words) => return self.model.progressed(words),
+            Transfer::Uploaded(id, file) => file.map(|file| {
+                self.send_to(id, MessageContent { attachments: vec![file], ..Default::default() });
+            }),
+            Transfer::Saved(name) => name.map(|name| self.model.aside(format!("saved ./{name}"))),
+        };
+        self.sending -= 1;
+        self.model.transfer = None;
+        if let Err(error) = ended {
+            self.failed(format!("{error:#}"));
+        }
+    }
+
+    /// Returns the function that tells the progress, in steps of 5 %.
+    fn begin_transfer(&mut self, label: String) -> impl FnMut(u64, u64) + use<> {
+        self.sending += 1;
+        self.model.progressed(format!("{label}: 0 %"));
+        let (progress, mut told) = (self.progress.0.clone(), 0);
+        move |done, all| {
+            let percent = done.saturating_mul(20) / all.max(1) * 5;
+            if std::mem::replace(&mut told, percent) != percent {
+                progress.send_replace(format!("{label}: {percent} %"));
+            }
+        }
+    }
+}
+
+async fn upload(
+    http: &Http,
+    path: &Path,
+    name: &str,
+    progress: impl FnMut(u64, u64),
+) -> anyhow::Result<AttachmentPayload> {
+    ensure!(fs::metadata(path).await?.is_file(), "it is not a regular file");
+    let media = http.upload(name, File::open(path).await?, progress).await?;
+    let (name, bytes) = (Some(media.name), Some(media.bytes));
+    Ok(AttachmentPayload { name, bytes, ..AttachmentPayload::new(media.media_id) })
+}
+
+/// Never replaces a file, and removes its own after a failure.
+async fn save(
+    http: &Http,
+    id: &str,
+    name: &str,
+    progress: impl FnMut(u64, u64),
+) -> anyhow::Result<()> {
+    let saved = http.download(id, File::create_new(name).await?, progress).await;
+    if saved.is_err() {
+        fs::remove_file(name).await?;
+    }
+    Ok(saved?)
+}
+
+/// A terminal puts quotes around a dropped file, and no shell expands `~` here.
+fn path_of(typed: &str) -> PathBuf {
+    let quoted = ['\'', '"'].into_iter().find_map(|q| typed.strip_prefix(q)?.strip_suffix(q));
+    let path = quoted.unwrap_or(typed);
+    let at_home = path.strip_prefix("~/").zip(etcetera::home_dir().ok());
+    at_home.map_or_else(|| path.into(), |(rest, home)| home.join(rest))
+}
+
+/// The sender chose the name. It must not leave the folder, hide, or pass for an option.
+fn local_name(name: &str) -> String {
+    let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
+    match harmless(last).trim_start_matches(['.', '-', ' ']) {
+        "" => "file".to_owned(),
+        name => name.to_owned(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_senders_name_for_a_file_stays_visible_in_the_folder() {
+        let names = ["a b.txt", "../../.bashrc", "/etc/passwd", "..", "-rf", "x/"].map(local_name);
+        assert_eq!(names, ["a b.txt", "bashrc", "passwd", "file", "rf", "file"]);
+    }
+}

@@ -1,0 +1,78 @@
+//! What holds for a group, and how people come in and go.
+
+use cli_io::text::harmless;
+use client::HttpError;
+use wire::ConversationKind;
+use wire::client::http::{ChangeSettings, CreateInvite, InviteResponse};
+
+use super::{Outcome, Talk};
+use crate::input::Input;
+
+impl Talk {
+    /// Does what is no matter of messages or members.
+    pub(super) fn agree(&mut self, input: Input) {
+        match input {
+            Input::Rename(name) => {
+                self.set(ChangeSettings { name: Some(name), ..ChangeSettings::default() });
+            }
+            Input::Topic(topic) if topic.is_empty() => {
+                let topic = self.model.room().and_then(|room| room.topic.clone());
+                self.model.aside(topic.unwrap_or_else(|| "nothing is said of it".into()));
+            }
+            Input::Topic(topic) => {
+                self.set(ChangeSettings { topic: Some(topic), ..ChangeSettings::default() });
+            }
+            Input::Leave => self.here(|talk, id| {
+                if id.kind == ConversationKind::Direct {
+                    let why = "two people cannot leave each other: /block USER, or /mute";
+                    return talk.failed(why.into());
+                }
+                talk.ask(move |http| async move { Outcome::Left(http.leave(id).await) });
+            }),
+            Input::Pin(pinned, text) => self.here(|talk, id| {
+                let Some(seq) = talk.last_with(&text, false) else { return };
+                talk.ask(move |http| async move {
+                    Outcome::Set(http.pin(id, seq, pinned).await.map(drop))
+                });
+            }),
+            Input::Pins => {
+                let pinned = self.model.room().map(|room| room.pinned()).unwrap_or_default();
+                if pinned.is_empty() {
+                    self.model.aside("nothing is pinned".into());
+                }
+                pinned.into_iter().for_each(|line| self.model.aside(line));
+            }
+            Input::Invite(max_uses) => self.here(|talk, id| {
+                let invite = CreateInvite { max_uses, ..CreateInvite::default() };
+                talk.ask(
+                    move |http| async move { Outcome::Invited(http.invite(id, &invite).await) },
+                );
+            }),
+            Input::Join(link) => {
+                let code = link.rsplit('/').next().unwrap_or_default().to_owned();
+                self.open(move |http| async move { http.join(&code).await });
+            }
+            _ => {}
+        }
+    }
+
+    fn set(&mut self, change: ChangeSettings) {
+        self.here(|talk, id| {
+            talk.ask(move |http| async move {
+                Outcome::Set(http.change_settings(id, &change).await.map(drop))
+            });
+        });
+    }
+
+    pub(super) fn invited(&mut self, outcome: Result<InviteResponse, HttpError>) {
+        match outcome {
+            Ok(invite) => {
+                self.model.aside(harmless(&format!(
+                    "whoever enters this comes in: /join {}",
+                    invite.code
+                )));
+            }
+            Err(error) => self.failed(format!("no link was made: {error}")),
+        }
+    }
+}

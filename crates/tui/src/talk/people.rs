@@ -1,0 +1,110 @@
+//! Who the others are, and how they and the user see each other.
+
+use wire::client::event::{MemberPayload, PresenceState};
+use wire::client::request::PresenceChoice;
+
+use super::{Outcome, Talk};
+use crate::input::Input;
+use crate::person;
+
+impl Talk {
+    /// Does what is about people and not about a conversation.
+    pub(super) fn about_people(&mut self, input: Input) {
+        match input {
+            Input::Name(name) => {
+                self.ask(|http| async { Outcome::Told(person::name(http, name).await) })
+            }
+            Input::Whois(user) => {
+                self.ask(|http| async { Outcome::Told(person::whois(http, user).await) });
+            }
+            Input::Find(begins) => {
+                self.ask(|http| async { Outcome::Told(person::find(http, begins).await) });
+            }
+            Input::Block { user, blocked } => self.ask(move |http| async move {
+                Outcome::Told(person::block(http, user, blocked).await)
+            }),
+            Input::Top(pinned) => self.here(|talk, id| {
+                talk.ask(
+                    move |http| async move { Outcome::Told(person::pin(http, id, pinned).await) },
+                );
+            }),
+            Input::Mute(muted) => self.here(|talk, id| {
+                talk.ask(
+                    move |http| async move { Outcome::Told(person::mute(http, id, muted).await) },
+                );
+            }),
+            Input::Presence(choice) => {
+                self.client.set_presence(choice);
+                self.model.bell.is_dnd = choice == PresenceChoice::Dnd;
+                let seen = match choice {
+                    PresenceChoice::Online => "there",
+                    PresenceChoice::Away => "away",
+                    PresenceChoice::Dnd => "not to be disturbed",
+                    PresenceChoice::Invisible => "offline",
+                };
+                self.model.aside(format!("others see you as {seen} on this device"));
+            }
+            _ => {}
+        }
+    }
+
+    pub(super) fn report(&mut self, reason: String, text: &str) {
+        self.here(|talk, id| {
+            let Some((seq, line)) = talk.model.room().and_then(|room| room.reportable(text)) else {
+                return talk.failed("no such message of somebody else is shown here".into());
+            };
+            talk.ask(move |http| async move {
+                let reported = http.report(id, seq, &reason, None).await;
+                Outcome::Told(
+                    reported.map(|_| format!("the moderators have your report of {line}")),
+                )
+            });
+        });
+    }
+
+    /// Asks for the presence of those whom the open room shows, and of nobody else.
+    pub(super) fn watch_members(&mut self) {
+        let members = self.model.onlookers();
+        if members != self.watched {
+            self.client.unwatch_presence(self.watched.difference(&members).cloned());
+            self.client.watch_presence(members.difference(&self.watched).cloned());
+            self.watched = members;
+        }
+    }
+
+    pub(super) fn list_members(&mut self, members: &[MemberPayload]) {
+        if let Some(room) =
+            self.model.room().filter(|room| room.id.kind == wire::ConversationKind::Channel)
+        {
+            let told = format!("{} members; a channel does not list them", room.member_count);
+            return self.model.aside(told);
+        }
+        let state = |member: &MemberPayload| self.model.presence_of(&member.user_id);
+        let names: Vec<_> = members.iter().map(|member| words(member, state(member))).collect();
+        self.model.aside(cli_io::text::harmless(&format!(
+            "{} members: {}",
+            names.len(),
+            names.join(", ")
+        )));
+    }
+}
+
+fn words(member: &MemberPayload, presence: PresenceState) -> String {
+    let role = match member.role {
+        wire::change::Role::Member => None,
+        wire::change::Role::Admin => Some("admin"),
+        wire::change::Role::Owner => Some("owner"),
+    };
+    let presence = match presence {
+        PresenceState::Online => Some("online"),
+        PresenceState::Away => Some("away"),
+        PresenceState::Dnd => Some("do not disturb"),
+        PresenceState::Offline => None,
+    };
+    let facts: Vec<_> = role.into_iter().chain(presence).collect();
+    if facts.is_empty() {
+        member.user_id.clone()
+    } else {
+        format!("{} ({})", member.user_id, facts.join(", "))
+    }
+}

@@ -1,0 +1,39 @@
+//! Answers to a message, in the room or in a thread of its own.
+
+use wire::client::MessageContent;
+
+use super::{Outcome, PAGE, Talk};
+use crate::input::Input;
+
+impl Talk {
+    pub(super) fn reply(&mut self, input: Input) {
+        match input {
+            Input::Reply(body) => {
+                let Some(seq) = self.last_of_others() else { return };
+                self.send(MessageContent { reply_to: Some(seq), ..MessageContent::text(body) });
+            }
+            Input::Answer(body) => {
+                let Some(seq) = self.last_of_others() else { return };
+                let thread = self.model.room().map(|room| room.thread_of(seq));
+                self.send(MessageContent { thread, ..MessageContent::text(body) });
+            }
+            Input::Thread(text) => self.here(|talk, id| {
+                let Some(seq) = talk.last_with(&text, false) else { return };
+                let root = talk.model.room().map_or(seq, |room| room.thread_of(seq));
+                talk.ask(move |http| async move {
+                    Outcome::Thread(http.thread(id, root, None, None, PAGE).await)
+                });
+            }),
+            _ => {}
+        }
+    }
+
+    /// The message that is answered; says so when there is none.
+    fn last_of_others(&mut self) -> Option<u64> {
+        let seq = self.model.room().and_then(|room| room.last_of_others());
+        if seq.is_none() {
+            self.failed("nobody else has said anything here".into());
+        }
+        seq
+    }
+}
