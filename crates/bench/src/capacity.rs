@@ -15,47 +15,48 @@ const DAY_S: f64 = 86_400.0;
 /// The default of a zone's `log_days`.
 const LOG_DAYS: f64 = 14.0;
 
-/// What a deployment needs in each region: nodes, memory, disk, traffic
+/// Estimate the nodes, memory, disk and bandwidth that each region of a deployment needs
 #[derive(clap::Args, Debug, Serialize)]
 #[command(after_help = "Examples:\n  hearth capacity --users 500e6 --messages-per-day 40e9\n  \
     hearth bench throughput --json > mine.json; hearth capacity --users 1e6 --messages-per-day 5e7 --costs mine.json")]
 pub struct Options {
-    /// Of all regions
+    /// Total number of users in all regions
     #[arg(long, value_name = "N", value_parser = within(1.0, 1e11))]
     users: f64,
-    /// Of all users
+    /// Total number of messages sent per day
     #[arg(long, value_name = "N", value_parser = within(1.0, 1e14))]
     messages_per_day: f64,
-    /// The busiest second, over the mean one
+    /// Ratio of the peak message rate to the average rate
     #[arg(long, value_name = "X", default_value_t = 1.5, value_parser = within(1.0, 1e3))]
     peak: f64,
-    /// Open sessions for each user, at the peak
+    /// Open sessions per user at peak
     #[arg(long, value_name = "X", default_value_t = 0.2, value_parser = within(0.0, 10.0))]
     online: f64,
-    /// Sessions that get a message, beside the sender's
+    /// Sessions that receive each message, excluding the sender's
     #[arg(long, value_name = "N", default_value_t = 4.0, value_parser = within(0.0, 1e6))]
     receivers: f64,
-    /// Each keeps all data, and with more than one the others can stand in for a lost one
+    /// Number of regions. Each stores all data; with two or more, the estimate allows for the loss
+    /// of one
     #[arg(long, value_name = "N", default_value_t = 3, value_parser = value_parser!(u8).range(1..=64))]
     regions: u8,
-    /// How long messages are kept
+    /// Message retention in days
     #[arg(long, value_name = "DAYS", default_value_t = 365.0, value_parser = within(1.0, 36_500.0))]
     history_days: f64,
-    /// CPU cores of a node
+    /// CPU cores per node
     #[arg(long, value_name = "N", default_value_t = 16.0, value_parser = within(1.0, 1_024.0))]
     node_cpus: f64,
-    /// Sessions of an edge: its `sessions` limit
+    /// Maximum sessions per edge (its `sessions` limit)
     #[arg(long, value_name = "N", default_value_t = 200_000.0, value_parser = within(1.0, 1e8))]
     edge_sessions: f64,
-    /// The share of its CPU that a node may use at the peak
+    /// Target CPU utilisation at peak, from 0.01 to 1
     #[arg(long, value_name = "X", default_value_t = 0.5, value_parser = within(0.01, 1.0))]
     utilisation: f64,
-    /// Results of `hearth bench throughput`, `fanout` or `idle` with --json, in place of the costs
-    /// in docs/growth.md
+    /// Replace the built-in unit costs with the --json output of `hearth bench throughput`,
+    /// `fanout` or `idle`
     #[arg(long, value_name = "FILE", num_args = 1..)]
     #[serde(skip)]
     costs: Vec<PathBuf>,
-    /// Print one JSON line
+    /// Print the estimate as one line of JSON
     #[arg(long)]
     #[serde(skip)]
     json: bool,

@@ -9,11 +9,12 @@ use control_api::discovery::DataDir;
 use super::control;
 use crate::within;
 
-/// Measure a mesh, each figure beside a control of the same run
+/// Benchmark a mesh and compare each result with a baseline measured in the same run
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth bench latency --report r.html\n  hearth bench throughput --world one-region\n\n\
-    It measures the local mesh if one runs, and else starts one of its own. docs/bench.md says what each figure means."
+    Benchmarks use the local mesh if one is running, and otherwise start a temporary mesh. \
+        Use --edge to measure a deployment."
 )]
 pub struct Options {
     #[command(subcommand)]
@@ -24,67 +25,72 @@ pub struct Options {
 pub(super) enum Command {
     #[command(flatten)]
     Bench(Box<Bench>),
-    /// What this machine takes without a mesh: echoes over TCP, TLS and QUIC, a sync, a quorum
+    /// Measure this machine's baselines without a mesh: TCP, TLS and QUIC echoes, disk sync and a
+    /// quorum write
     #[command(after_help = "Example:\n  hearth bench controls --report r.html")]
     Controls(Controls),
-    /// The bare server that the benchmarks start as their control
+    /// Run the minimal server that benchmarks use as their baseline
     #[command(hide = true, after_help = "Example:\n  hearth bench bare-server --dir .")]
     BareServer(control::server::Options),
 }
 
 #[derive(clap::Subcommand, Debug)]
 pub(super) enum Bench {
-    /// Send to ack and send to deliver, for every sender's region, home and receiver's region
+    /// Measure acknowledgement and delivery latency for each combination of sender, home and
+    /// receiver region
     #[command(after_help = "Example:\n  hearth bench latency --report r.html\n\n\
-        Defaults: 30 seconds, 200 messages a second, one receiver in each region.")]
+        Defaults: 30 seconds, 200 messages per second, one receiver per region.")]
     Latency(Latency),
-    /// Raise the rate until p99 passes a bound; CPU and bytes of a message
+    /// Increase the message rate until p99 latency exceeds a limit, and report CPU time and bytes
+    /// per message
     #[command(after_help = "Example:\n  hearth bench throughput --world one-region\n\n\
-        Defaults: 3 seconds a step, from 200 messages a second, 64 senders.")]
+        Defaults: 3 seconds per step, starting at 200 messages per second, 64 senders.")]
     Throughput(Throughput),
-    /// One sender and many receivers in all regions, against a raw send loop
+    /// Measure delivery from one sender to many receivers in all regions, compared with a raw send
+    /// loop
     #[command(after_help = "Example:\n  hearth bench fanout --receivers 5000 --window 8\n\n\
-        Defaults: 9 seconds, 1,000 receivers, the next message when all have the last.")]
+        Defaults: 9 seconds, 1,000 receivers, one message in flight.")]
     Fanout(Fanout),
-    /// Memory of an idle session, in the process and in the kernel, plain and over TLS
+    /// Measure process and kernel memory per idle session, with and without TLS
     #[command(
         after_help = "Example:\n  hearth bench idle --receivers 10000\n\nDefault: 5,000 sessions."
     )]
     Idle(Crowd),
-    /// Cut all sessions and bring them back at once, against a bare accept loop
+    /// Measure a reconnect storm, in which all sessions reconnect at once, compared with a bare
+    /// accept loop
     #[command(
         after_help = "Example:\n  hearth bench storm --receivers 2000\n\nDefault: 5,000 sessions."
     )]
     Storm(Crowd),
-    /// From a change of presence to its watchers, for every pair of regions
+    /// Measure how long presence changes take to reach subscribers, for each pair of regions
     #[command(after_help = "Example:\n  hearth bench presence --rate 100\n\n\
-        Defaults: 15 seconds, 50 changes a second, one watcher in each region.")]
+        Defaults: 15 seconds, 50 changes per second, one subscriber per region.")]
     Presence(Common),
-    /// Kill a region under load: the pause of its writers, and the parts of that pause
+    /// Kill a region under load, and measure how long writes stall in each phase of the failover
     #[command(after_help = "Example:\n  hearth bench failover --wan --report r.html\n\n\
-        Defaults: 16 seconds, 100 messages a second. A region of the local mesh is restored afterwards.")]
+        Defaults: 16 seconds, 100 messages per second. On the local mesh, the region is restored afterwards.")]
     Failover(Failover),
-    /// A send and a page in a long conversation, against the same in a short one
+    /// Compare send and history latency in a long conversation with those in a short one
     #[command(
         after_help = "Example:\n  hearth bench history --world one-region --messages 1000000\n\n\
-        Defaults: 2 seconds of sends at each length, 100 a second; pages for twice as long."
+        Defaults: at each length, 2 seconds of sends at 100 per second, then 4 seconds of history reads."
     )]
     History(History),
 }
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Output {
-    /// Print the result as one JSON line
+    /// Print the result as one line of JSON
     #[arg(long)]
     pub(super) json: bool,
-    /// Write the result as one page that needs no network
+    /// Write a self-contained HTML report
     #[arg(long, value_name = "FILE.html")]
     pub(super) report: Option<PathBuf>,
 }
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Controls {
-    /// How long to measure each
+    /// Duration of each measurement in seconds
     #[arg(long, value_name = "S", default_value_t = 1.5, value_parser = within(0.1, 600.0))]
     pub(super) seconds: f64,
     #[command(flatten)]
@@ -93,73 +99,76 @@ pub(super) struct Controls {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Common {
-    /// How long to measure, without the warm-up
+    /// Duration in seconds, excluding warm-up
     #[arg(long, value_name = "S", value_parser = within(0.1, 86_400.0))]
     seconds: Option<f64>,
-    /// Messages a second, of all senders together
+    /// Total messages per second across all senders
     #[arg(long, value_name = "N", value_parser = within(0.1, 1e6))]
     pub(super) rate: Option<f64>,
-    /// Sessions that send, spread over the regions [default: enough for the tenant's rate limit]
+    /// Number of sending sessions, spread across regions [default: enough to stay within the
+    /// tenant's rate limit]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(1..=9_000))]
     senders: Option<u16>,
-    /// Sessions that listen, spread over the regions
+    /// Number of receiving sessions, spread across regions
     #[arg(long, value_name = "N", value_parser = value_parser!(u32).range(1..=200_000))]
     receivers: Option<u32>,
     #[command(flatten)]
     pub(super) output: Output,
-    /// Whether owners read the fence or trust a lease: of a deployment, or of a mesh of its own
-    /// [default: read; both for latency]
+    /// Fencing mode of the deployment or temporary mesh: shard owners either read the fence for
+    /// each commit or rely on a timed lease [default: read; both for latency]
     #[arg(long, value_parser = ["read", "lease"])]
     pub(super) fence: Option<String>,
-    #[command(flatten, next_help_heading = "The local mesh")]
+    #[command(flatten, next_help_heading = "Local mesh")]
     pub(super) data: DataDir,
-    /// Whose users they are [default: the first tenant]
+    /// Tenant to send as [default: the first tenant]
     #[arg(long, short, value_name = "TENANT", conflicts_with_all = ["edge", "Own"])]
     pub(super) tenant: Option<String>,
-    #[command(flatten, next_help_heading = "A deployment")]
+    #[command(flatten, next_help_heading = "Deployment")]
     pub(super) deployment: Deployment,
-    #[command(flatten, next_help_heading = "A mesh of its own")]
+    #[command(flatten, next_help_heading = "Temporary mesh")]
     pub(super) own: Own,
 }
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Deployment {
-    /// One edge of each region
+    /// URL of one edge in each region
     #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "token_file", conflicts_with = "Own")]
     pub(super) edge: Vec<String>,
-    /// Identity tokens of one tenant, one a line. More users may send more
+    /// File of identity tokens for one tenant, one per line. Rate limits apply per user, so more
+    /// tokens allow a higher rate
     #[arg(long, value_name = "FILE", requires = "edge")]
     pub(super) token_file: Option<PathBuf>,
-    /// Admin listeners, at least one a region: they know round trips and bytes
+    /// Admin endpoints, at least one per region, used to read round-trip times and byte counts
     #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "edge")]
     pub(super) admin: Vec<String>,
-    /// The authority that vouches for the edges [default: those of this machine]
+    /// CA certificate for verifying the edges [default: the system trust store]
     #[arg(long, value_name = "FILE", requires = "edge")]
     pub(super) ca: Option<PathBuf>,
 }
 
 #[derive(clap::Args, Debug, Default, PartialEq)]
 pub(super) struct Own {
-    /// A world file, or three-regions, six-regions, one-region. It runs without rate limits
+    /// World file, or a built-in world: three-regions, six-regions or one-region. Rate limits are
+    /// disabled
     #[arg(long, value_name = "FILE")]
     pub(super) world: Option<PathBuf>,
-    /// Whether its regions are as far apart as the world says [default: for latency and presence]
+    /// Simulate inter-region latency [default: true for latency and presence]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(super) wan: Option<bool>,
-    /// Whether its edges speak TLS [default: no; both for idle and storm]
+    /// Serve clients over TLS [default: false; both for idle and storm]
     #[arg(long, value_name = "BOOL", num_args = 0..=1, default_missing_value = "true")]
     pub(super) tls: Option<bool>,
-    /// Run push, search, media, hooks and moderation too
+    /// Also run push, search, media, hooks and moderation
     #[arg(long)]
     pub(super) services: bool,
-    /// Keep the mesh and the control on these CPUs, as taskset names them
+    /// Pin the mesh and the baseline server to these CPUs, in taskset's list format
     #[arg(long, value_name = "LIST")]
     pub(super) server_cpus: Option<String>,
 }
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Latency {
-    /// Measure groups that their owner has loaded from the store, as after a takeover, not new ones
+    /// Use groups that were reloaded from the store, as after a takeover, instead of new groups
     #[arg(long, conflicts_with = "edge")]
     pub(super) reloaded: bool,
     #[command(flatten)]
@@ -168,10 +177,11 @@ pub(super) struct Latency {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Throughput {
-    /// The rise ends when p99 passes this [default: 100 more than p50 of the first step]
+    /// Stop when p99 latency exceeds this many milliseconds [default: the first step's p50 plus
+    /// 100]
     #[arg(long, value_name = "MS", value_parser = within(0.001, 60_000.0))]
     pub(super) p99_ms: Option<f64>,
-    /// Rise no further than this many messages a second
+    /// Maximum messages per second
     #[arg(long, value_name = "N", default_value_t = 1e6, value_parser = within(0.1, 1e6))]
     pub(super) rate_max: f64,
     #[command(flatten)]
@@ -180,7 +190,7 @@ pub(super) struct Throughput {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Fanout {
-    /// Messages in flight at once; --rate sends by the clock instead
+    /// Number of messages in flight. Use --rate to send at a fixed rate instead
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u16).range(1..=64))]
     pub(super) window: u16,
     #[command(flatten)]
@@ -189,10 +199,10 @@ pub(super) struct Fanout {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Crowd {
-    /// Conversations of each user [default: 20 for idle, 1 for storm]
+    /// Conversations per user [default: 20 for idle, 1 for storm]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(0..=1_000))]
     pub(super) conversations: Option<u16>,
-    /// Sessions of each user
+    /// Sessions per user
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = value_parser!(u16).range(1..=10))]
     pub(super) devices: u16,
     #[command(flatten)]
@@ -201,10 +211,10 @@ pub(super) struct Crowd {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Failover {
-    /// The home that is lost [default: the first region]
+    /// Home region to take out of service [default: the first region]
     #[arg(long, value_name = "NAME")]
     pub(super) region: Option<String>,
-    /// What happens to it
+    /// How to take the region out of service
     #[arg(long, value_enum, default_value = "kill")]
     pub(super) how: How,
     #[command(flatten)]
@@ -213,7 +223,8 @@ pub(super) struct Failover {
 
 #[derive(clap::Args, Debug)]
 pub(super) struct History {
-    /// The greatest length; a tenth and a hundredth of it are measured first
+    /// Messages in the longest conversation. One hundredth and one tenth of this length are
+    /// measured first
     #[arg(long, value_name = "N", default_value_t = 100_000, value_parser = value_parser!(u64).range(100..=100_000_000))]
     pub(super) messages: u64,
     #[command(flatten)]
@@ -222,11 +233,11 @@ pub(super) struct History {
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum How {
-    /// Its nodes and its disk die mid-write
+    /// Crash its nodes and store replica
     Kill,
-    /// It hands its shards over
+    /// Hand its shards over gracefully
     Drain,
-    /// Its conversations move to the next region
+    /// Move its conversations to the next region
     Move,
 }
 

@@ -32,31 +32,31 @@ use indicatif::{ProgressBar, ProgressDrawTarget, ProgressStyle};
 use self::ledger::Ledger;
 use self::plan::Plan;
 
-/// Real chat logs through the running mesh, and the check of what came out
+/// Replay IRC logs through the local mesh and verify that every message is delivered
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth replay ubuntu-irc/*.raw.txt\n  hearth replay --speed 60 CHAT.log\n\nA line `[HH:MM] <nick> \
-                  text` or `[HH:MM:SS] <nick> text` is a message of the user nick. Skipped and counted: events (`=== …`, \
-                  `--- …`, `*** …`, `-!- …`), actions (`[HH:MM]  * nick …`) and messages without text. Any other line, \
-                  text over 16 KiB, and text that is not UTF-8 are refused with the number of the line, before \
-                  anything is sent. Every file becomes a group. Exit code 0: everything was acknowledged, and nothing \
-                  was lost, duplicated or reordered."
+    after_help = "Examples:\n  hearth replay ubuntu-irc/*.raw.txt\n  hearth replay --speed 60 CHAT.log\n\nEach file becomes a group. A line of the form `[HH:MM] <nick> text` or `[HH:MM:SS] \
+        <nick> text` is sent as a message from the user nick. Events (`=== …`, `--- …`, `*** …`, \
+        `-!- …`), actions (`[HH:MM]  * nick …`) and empty messages are counted and skipped. Any \
+        other line, text over 16 KiB or invalid UTF-8 is reported with its line number before \
+        anything is sent.\n\nExit code 0 means that every message was acknowledged and none was \
+        lost, duplicated or reordered."
 )]
 pub struct Options {
-    /// IRC logs
+    /// IRC log files
     #[arg(required = true, value_name = "FILE")]
     files: Vec<PathBuf>,
-    /// Keep the pauses of the log, so many times faster [default: as fast as acknowledgements
-    /// allow]
+    /// Follow the log's timestamps, sped up by this factor [default: send as fast as messages are
+    /// acknowledged]
     #[arg(long, value_name = "X", value_parser = speed)]
     speed: Option<f64>,
-    /// Whose users they are [default: the first tenant of the mesh]
+    /// Tenant to send as [default: the first tenant]
     #[arg(long, short, value_name = "TENANT")]
     tenant: Option<String>,
-    /// Give up when nothing moves for so long, in seconds
+    /// Fail after this many seconds without progress
     #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..))]
     quiet_timeout: u64,
-    /// Print the summary as one JSON line
+    /// Print the summary as one line of JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

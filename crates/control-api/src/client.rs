@@ -126,11 +126,11 @@ impl Control {
 /// A core of a deployment, where the local mesh is not meant.
 #[derive(clap::Args, Debug)]
 pub struct CoreAdmin {
-    /// Of a real deployment: the admin endpoint of any core of the zone, such as
-    /// http://10.0.0.7:9080
+    /// Send the command to this admin endpoint of a deployment instead of the local mesh, for
+    /// example http://10.0.0.7:9080
     #[arg(long, value_name = "URL", requires = "token_file")]
     admin: Option<String>,
-    /// The file with the secret that this core was given as [admin] token_file
+    /// File containing the node's admin token (its `[admin] token_file`)
     #[arg(long, value_name = "FILE", requires = "admin")]
     token_file: Option<PathBuf>,
 }

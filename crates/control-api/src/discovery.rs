@@ -15,7 +15,7 @@ use serde::{Deserialize, Serialize};
 /// `--data`, the same for every command that needs it.
 #[derive(clap::Args, Clone, Debug)]
 pub struct DataDir {
-    /// Where the local mesh keeps its data [default: the user's data folder, then hearth]
+    /// Data directory of the local mesh [default: hearth in the user's data directory]
     #[arg(long = "data", value_name = "DIR", env = "HEARTH_DATA")]
     dir: Option<PathBuf>,
 }

@@ -1,6 +1,9 @@
 //! The command line. What clap refuses ends with exit code 2, what fails later with 1 and one line
 //! on stderr.
 
+#[cfg(test)]
+mod reference;
+
 use std::ffi::OsString;
 use std::process::ExitCode;
 
@@ -12,13 +15,13 @@ use server::{export_command, local_mesh, node_process};
 
 use crate::commands::{admin, check, console, conversation, region, sessions, sim, token};
 
-/// An edge-distributed chat mesh.
+/// Hearth, a multi-region chat server
 #[derive(Debug, Parser)]
 #[command(
     name = "hearth",
     version,
     arg_required_else_help = true,
-    after_help = "Start here:\n  hearth up\nand in other terminals:\n  hearth chat --user ann @bob\n  hearth chat --user \
+    after_help = "To get started, run a local mesh:\n  hearth up\nThen chat from two other terminals:\n  hearth chat --user ann @bob\n  hearth chat --user \
                   bob @ann"
 )]
 pub(crate) struct Cli {

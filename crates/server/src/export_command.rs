@@ -20,7 +20,7 @@ use crate::node_process::config::CoreConfig;
 use crate::node_process::{site, store};
 use crate::services::Services;
 
-/// Stream the chats of a zone to other programs: in order, at least once, until it is ended
+/// Continuously export a zone's events to Kafka, NATS or a file, in order and at least once
 #[derive(Args, Debug)]
 #[command(
     after_help = "Example:\n  hearth export file chats.jsonl --zone eu --cursor chats.cursor"
@@ -32,41 +32,41 @@ pub struct Options {
 
 #[derive(Subcommand, Debug)]
 enum To {
-    /// To a Kafka topic, keyed by conversation
+    /// Export to a Kafka topic, keyed by conversation
     #[command(
         after_help = "Example:\n  hearth export kafka kafka-1:9092 --topic hearth --zone eu --cursor kafka.cursor"
     )]
     Kafka {
         #[command(flatten)]
         brokers: Brokers,
-        /// The topic, which must exist
+        /// Name of an existing topic
         #[arg(long, default_value = "hearth")]
         topic: String,
-        /// How the user logs in
+        /// SASL mechanism used to authenticate
         #[arg(long, default_value = "scram-sha-512")]
         sasl: Sasl,
         #[command(flatten)]
         log: Log,
     },
-    /// To NATS JetStream, under the subjects PREFIX.TENANT.CONVERSATION
+    /// Export to NATS JetStream, using the subjects PREFIX.TENANT.CONVERSATION
     #[command(
         after_help = "Example:\n  hearth export nats nats-1:4222 --zone eu --cursor nats.cursor"
     )]
     Nats {
         #[command(flatten)]
         brokers: Brokers,
-        /// A stream must take the subjects PREFIX.>
+        /// Subject prefix. A JetStream stream must capture `PREFIX.>`
         #[arg(long, default_value = "hearth")]
         prefix: String,
         #[command(flatten)]
         log: Log,
     },
-    /// To a file, one JSON object a line
+    /// Export to a file, one JSON object per line
     #[command(
         after_help = "Example:\n  hearth export file chats.jsonl --zone eu --cursor chats.cursor"
     )]
     File {
-        /// The file to append to
+        /// File to append to
         path: PathBuf,
         #[command(flatten)]
         log: Log,
@@ -75,13 +75,15 @@ enum To {
 
 #[derive(Args, Debug)]
 struct Log {
-    /// The zone, as the world file names it
+    /// Name of the zone to export
     #[arg(long)]
     zone: String,
-    /// Keeps how far the export has come; without the file it starts from the beginning
+    /// File that records the export's progress. If it does not exist, the export starts from the
+    /// beginning of the log
     #[arg(long, value_name = "FILE")]
     cursor: PathBuf,
-    /// Of a real deployment: the file of a core or a worker in the zone
+    /// Export from a deployment instead of the local mesh, using the configuration file of a core
+    /// or worker in the zone
     #[arg(long, value_name = "FILE")]
     config: Option<PathBuf>,
     #[command(flatten)]
@@ -90,16 +92,16 @@ struct Log {
 
 #[derive(Args, Debug)]
 struct Brokers {
-    /// The brokers
+    /// Broker addresses
     #[arg(value_name = "HOST:PORT", required = true)]
     addresses: Vec<HostPort>,
-    /// Use TLS, and trust the authorities in this PEM file
+    /// Connect over TLS, trusting the CA certificates in this PEM file
     #[arg(long, value_name = "FILE")]
     tls_ca: Option<PathBuf>,
-    /// Log in as this user
+    /// User name for authentication
     #[arg(long, requires = "password_file")]
     user: Option<String>,
-    /// The user's password; only its owner may read the file
+    /// File containing the password. It must be readable only by its owner
     #[arg(long, value_name = "FILE", requires = "user")]
     password_file: Option<PathBuf>,
 }

@@ -41,51 +41,51 @@ use crate::services::Services;
 /// How long the shards may take to find their owners at the start.
 const SERVING_WAIT: Duration = Duration::from_secs(60);
 
-/// The whole mesh on this machine, on the embedded store
+/// Run a complete multi-region mesh on this machine, using the embedded store
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n\nCtrl-C ends it in \
-                        order. After anything worse, start it again: it goes on from the same data."
+    after_help = "Examples:\n  hearth up\n  hearth up --world six-regions --data /tmp/six --wan\n\nCtrl-C shuts the mesh down gracefully. After a crash, run the same command again to \
+        recover from the data directory."
 )]
 pub struct Options {
-    /// A world file, or the name of a world that comes with hearth: three-regions, six-regions,
-    /// one-region [default: what the data folder was started with, else three-regions]
+    /// World file that defines the regions, zones and tenants, or a built-in world: three-regions,
+    /// six-regions or one-region [default: the world last used with this data directory, otherwise
+    /// three-regions]
     #[arg(long, value_name = "FILE")]
     world: Option<PathBuf>,
     #[command(flatten)]
     data: DataDir,
-    /// Give the links between regions, and the store replicas behind them, the delay that the world
-    /// says
+    /// Simulate the world's inter-region latency on mesh links and store replication
     #[arg(long)]
     wan: bool,
-    /// Give the edges TLS. A local authority vouches for their certificate; its own is printed when
-    /// ready, and the other commands find it by themselves
+    /// Serve clients over TLS with a certificate from a local CA. The path of the CA certificate is
+    /// printed at startup, and other hearth commands trust it automatically
     #[arg(long)]
     tls: bool,
-    /// Start although acknowledged records in this region's replica are destroyed and nobody else
-    /// has them
+    /// Start even if this region's replica has lost acknowledged records that no other replica
+    /// holds
     #[arg(long, value_name = "REGION")]
     accept_loss: Vec<String>,
-    /// Bounds of the edges and cores: a TOML file with sections [edge] and [core], whose fields are
-    /// those of [limits] in `hearth admin config edge` and `hearth admin config core`; and [store],
-    /// with reserve_bytes: what is kept free on the disk
+    /// TOML file of resource limits. Its `[edge]` and `[core]` sections take the `[limits]` keys
+    /// shown by `hearth admin config edge` and `hearth admin config core`. In `[store]`,
+    /// `reserve_bytes` sets the disk space to keep free
     #[arg(long, value_name = "FILE")]
     limits: Option<PathBuf>,
-    /// Keep what the edges of a region tell each other about the users of a zone in a Redis, and not
-    /// in this process. Once for each zone; no two share a server
+    /// Store a zone's connection registry and rate-limit counters in Redis instead of in memory.
+    /// Repeat for each zone; zones cannot share a server
     #[arg(long, value_name = "ZONE=HOST:PORT", value_parser = zone_and_server)]
     redis: Vec<(String, String)>,
-    /// Settings of push, search, media, hooks and moderation (docs/services.md). Each runs with its
-    /// defaults where the file is silent
+    /// Configuration file for push, search, media, hooks and moderation. Omitted settings use their
+    /// defaults
     #[arg(long, value_name = "FILE")]
     services: Option<PathBuf>,
-    /// Run none of these services
+    /// Disable push, search, media, hooks and moderation
     #[arg(long, conflicts_with = "services")]
     no_services: bool,
-    /// Print one JSON line when ready, and nothing else on stdout
+    /// Print one line of JSON when the mesh is ready, and nothing else to stdout
     #[arg(long)]
     json: bool,
-    /// End when stdin closes: for the program that has started this one
+    /// Exit when stdin closes. For use by a parent process
     #[arg(long, hide = true)]
     supervised: bool,
 }

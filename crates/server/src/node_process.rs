@@ -68,38 +68,38 @@ use crate::services::Services;
 /// Tasks that only look may take so long to end.
 const END_WAIT: Duration = Duration::from_secs(1);
 
-/// One core of a real deployment: sequences, persists, feeds
+/// Run a core node, which orders, stores and distributes messages
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth core --config core.toml\n\nSIGTERM hands its \
-                        shards over and ends it; a second one ends it at once. SIGHUP reads its files again."
+    after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth core --config core.toml\n\nSIGTERM hands the node's shards over to other cores and exits; a second SIGTERM exits \
+        immediately. SIGHUP reloads the configuration."
 )]
 pub struct CoreOptions {
-    /// The file that says who it is and where everything lies
+    /// The node's configuration file
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }
 
-/// One edge of a real deployment: where clients connect
+/// Run an edge node, which accepts client connections
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth admin config edge > edge.toml\n  hearth edge --config edge.toml\n\nSIGTERM sends its \
-                        sessions elsewhere and ends it; a second one ends it at once. SIGHUP reads its files again."
+    after_help = "Examples:\n  hearth admin config edge > edge.toml\n  hearth edge --config edge.toml\n\nSIGTERM redirects the node's clients to other edges and exits; a second SIGTERM exits \
+        immediately. SIGHUP reloads the configuration."
 )]
 pub struct EdgeOptions {
-    /// The file that says who it is and where everything lies
+    /// The node's configuration file
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }
 
-/// One worker of a real deployment: runs push, search, media, hooks or moderation outside the cores
+/// Run a worker node, which hosts push, search, media, hooks or moderation outside the cores
 #[derive(clap::Args, Debug)]
 #[command(
-    after_help = "Examples:\n  hearth admin config worker > worker.toml\n  hearth worker --config worker.toml\n\nSIGTERM \
-                        hands its shards to the other workers and ends it; a second one ends it at once."
+    after_help = "Examples:\n  hearth admin config worker > worker.toml\n  hearth worker --config worker.toml\n\nSIGTERM hands the node's shards over to other workers and exits; a second SIGTERM exits \
+        immediately."
 )]
 pub struct WorkerOptions {
-    /// The file that says who it is and where everything lies
+    /// The node's configuration file
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
 }

@@ -14,7 +14,7 @@ use topology::World;
 use crate::node_process::config::CoreConfig;
 use crate::node_process::store;
 
-/// The store's keyspaces and tables
+/// Manage the keyspaces and tables of the Cassandra or ScyllaDB store
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin schema plan --config core.toml\n  hearth admin schema apply --config core.toml\n  \
@@ -27,23 +27,23 @@ pub struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Print the statements that are missing, as CQL
+    /// Print the CQL statements needed to bring the schema up to date
     #[command(after_help = "Example:\n  hearth admin schema plan --config core.toml")]
     Plan(Common),
-    /// Do what is missing; may be repeated, by one operator at a time
+    /// Create the missing keyspaces and tables. Safe to repeat, but not to run concurrently
     #[command(after_help = "Example:\n  hearth admin schema apply --config core.toml")]
     Apply(Common),
-    /// Say what is not as it must be, with the cure of each; keyspaces, tables and servers
+    /// Check the keyspaces, tables and servers, and suggest a fix for each problem
     #[command(after_help = "Example:\n  hearth admin schema check --config core.toml")]
     Check(Common),
 }
 
 #[derive(Args, Debug)]
 struct Common {
-    /// A core's file, of any region
+    /// Configuration file of a core in any region
     #[arg(long, value_name = "FILE")]
     config: PathBuf,
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
 }

@@ -33,33 +33,35 @@ use wire::UserId;
 use self::model::Model;
 use self::talk::Talk;
 
-/// A terminal client
+/// Chat on the local mesh from a terminal
 #[derive(clap::Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth chat --user ann @bob\n  hearth chat --user ann --region us-east\n  hearth chat --user ann \
-                  @bob < notes.txt\n  tail -f app.log | hearth chat --user app ops\n\nAt a terminal it takes the whole screen; \
-                  /help shows the commands. What is pasted is text and never a command.\n\nIn a pipe, every line of stdin is \
-                  a message, also one that begins with /. The lines are sent in order, as fast as the mesh lets one user \
-                  send. Empty lines are skipped. A line that is not UTF-8 or has over 16 KiB ends it with an error; that, \
-                  like Ctrl-C, says which lines are sent. Exit code 0: every line is acknowledged. Without \
-                  CONVERSATION, or with --plain, lines that begin with / are commands."
+                  @bob < notes.txt\n  tail -f app.log | hearth chat --user app ops\n\nIn a terminal, the client runs full screen. Type /help to list its commands. Pasted text \
+        is never treated as a command.\n\nWhen stdin is a pipe, each non-empty line is sent as a \
+        message, even if it starts with /. Lines are sent in order, as fast as the user's rate \
+        limit allows. A line that is not UTF-8 or exceeds 16 KiB is an error. After an error or \
+        Ctrl-C, the client reports which lines were sent. Exit code 0 means that every line was \
+        acknowledged. Without CONVERSATION, or with --plain, lines that start with / are \
+        commands."
 )]
 pub struct Options {
-    /// Who you are: any name; nobody needs to be registered
+    /// User to sign in as. Any name works; users do not need to be registered
     #[arg(long, short, value_name = "USER")]
     user: UserId,
-    /// The region whose edge you are nearest to [default: the first of the tenant's zone]
+    /// Region to connect to [default: the first region of the tenant's zone]
     #[arg(long, short, value_name = "REGION")]
     region: Option<String>,
-    /// Whose user you are [default: the first tenant of the mesh]
+    /// The user's tenant [default: the first tenant]
     #[arg(long, short, value_name = "TENANT")]
     tenant: Option<String>,
-    /// Talk line by line even at a terminal, with commands even in a pipe
+    /// Use line mode instead of the full-screen interface, and accept /commands from a pipe
     #[arg(long)]
     plain: bool,
     #[command(flatten)]
     data: DataDir,
-    /// `cnv_…`, the name of a group you are in, or @user [default: choose from your inbox]
+    /// Conversation to open: an ID (`cnv_…`), the name of one of your groups, or @user [default:
+    /// choose from your inbox]
     #[arg(value_name = "CONVERSATION")]
     conversation: Option<String>,
 }

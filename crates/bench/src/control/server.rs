@@ -39,9 +39,10 @@ const STDIN: Token = Token(usize::MAX - 2);
 
 #[derive(clap::Args, Debug)]
 pub(crate) struct Options {
-    /// Where its log is, a file without a name
+    /// Directory in which to create the temporary log file
     #[arg(long)]
     dir: PathBuf,
+    /// Serve clients over TLS
     #[arg(long)]
     tls: bool,
 }

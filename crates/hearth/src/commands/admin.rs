@@ -9,7 +9,7 @@ use cli_io::out;
 use server::node_process::{core_example, edge_example, worker_example};
 use server::schema_command;
 
-/// Prepare a real deployment: the mesh's authority, keys, the store's schema, example configs
+/// Set up a deployment: certificates, signing keys, database schema and configuration files
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin ca init --dir ca\n  hearth admin config core > core.toml\n  hearth admin schema \
@@ -25,12 +25,12 @@ enum What {
     Ca(ca::Options),
     Keys(keys::Options),
     Schema(schema_command::Options),
-    /// Print an example file in which every field is explained
+    /// Print an example configuration file that documents every key
     #[command(
         after_help = "Examples:\n  hearth admin config core > core.toml\n  hearth admin config nodes > nodes.toml"
     )]
     Config {
-        /// Whose file
+        /// Configuration file to print
         kind: Kind,
     },
 }
@@ -43,7 +43,7 @@ enum Kind {
     Edge,
     /// worker.toml
     Worker,
-    /// nodes.toml, the same for all
+    /// nodes.toml, shared by all nodes
     Nodes,
 }
 

@@ -8,7 +8,7 @@ use cli_io::out;
 use topology::{Tenant, Transit, World};
 use wire::Durability;
 
-/// World files
+/// Validate world files, which define regions, zones and tenants
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth topology check world.toml")]
 pub(crate) struct Options {
@@ -18,14 +18,14 @@ pub(crate) struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Say what a world file promises, or everything that is wrong with it
+    /// Validate a world file. Prints its durability and residency guarantees, or all of its errors
     #[command(
         after_help = "Examples:\n  hearth topology check world.toml\n  hearth topology check three-regions"
     )]
     Check {
-        /// A world file, or the name of a world that comes with hearth
+        /// World file, or the name of a built-in world
         file: PathBuf,
-        /// Print one JSON object a line: the summary, or one for each mistake
+        /// Print JSON: one line for the summary, or one line per error
         #[arg(long)]
         json: bool,
     },

@@ -11,21 +11,21 @@ use control_api::client::Control;
 use control_api::discovery::{DataDir, LocalMesh};
 use serde_json::json;
 
-/// The SRE console: print its URL and the secret for orders, and open it on a desktop
+/// Print the URL and admin token of the operations console, and open it in a browser
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Examples:\n  hearth console\n  hearth console --admin \
                         http://10.0.0.7:9400 --token-file /etc/hearth/admin.token")]
 pub(crate) struct Options {
-    /// Of a real deployment: the admin endpoint of any node
+    /// Use this admin endpoint of any node in a deployment instead of the local mesh
     #[arg(long, value_name = "URL", value_parser = web_address)]
     admin: Option<String>,
-    /// The file with the secret that this node was given as [admin] token_file
+    /// File containing the node's admin token (its `[admin] token_file`)
     #[arg(long, value_name = "FILE", requires = "admin")]
     token_file: Option<PathBuf>,
-    /// Open no browser
+    /// Do not open a browser
     #[arg(long)]
     no_open: bool,
-    /// Print one JSON object, and open no browser
+    /// Print the URL and token as JSON, and do not open a browser
     #[arg(long)]
     json: bool,
     #[command(flatten)]

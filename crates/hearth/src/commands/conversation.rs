@@ -7,7 +7,7 @@ use control_api::client::{Control, CoreAdmin};
 use control_api::discovery::DataDir;
 use wire::ConversationId;
 
-/// Single conversations: where they live
+/// Move conversations between regions
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth conversation move cnv_… --to us-east")]
 pub(crate) struct Options {
@@ -17,8 +17,8 @@ pub(crate) struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Give a conversation another home region while people write in it; they notice a higher epoch
-    /// and nothing else
+    /// Move a conversation to another home region while it stays in use. Clients see only a higher
+    /// epoch. With --admin, use any core in the conversation's zone
     #[command(
         after_help = "Examples:\n  hearth conversation move cnv_… --to us-east\n  hearth conversation move cnv_… --to \
                             us-east --admin http://10.0.0.7:9080 --token-file /etc/hearth/admin.token"
@@ -28,14 +28,14 @@ enum Verb {
 
 #[derive(Args, Debug)]
 struct Move {
-    /// The conversation, as clients know it
+    /// Conversation ID
     conversation: ConversationId,
-    /// The region that shall be its home, as the world file names it
+    /// Name of the new home region
     #[arg(long, value_name = "REGION")]
     to: String,
     #[command(flatten)]
     core: CoreAdmin,
-    /// Print one JSON object
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

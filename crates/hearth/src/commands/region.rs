@@ -11,7 +11,7 @@ use control_api::discovery::DataDir;
 use control_api::{FailoverStatus, RegionStatus};
 use wire::NodeId;
 
-/// Regions of the local mesh: how they are, and the loss of one
+/// Inspect, drain and fail over regions, or simulate a region outage
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth region status\n  hearth region kill eu-west\n  hearth region restore eu-west"
@@ -23,40 +23,43 @@ pub(crate) struct RegionOptions {
 
 #[derive(Subcommand, Debug)]
 enum RegionVerb {
-    /// Show what every region does, which nodes run there, and which shards they own
+    /// Show each region's state, its nodes and the shards they own
     #[command(after_help = "Example:\n  hearth region status --json")]
     Status {
-        /// Only this region
+        /// Show only this region
         name: Option<String>,
         #[command(flatten)]
         common: Common,
     },
-    /// Drop a region's nodes, sockets and store replica at once, mid-write
+    /// Simulate a crash of a region in the local mesh: stop its nodes and store replica
+    /// immediately, even during a write
     #[command(after_help = "Example:\n  hearth region kill eu-west")]
     Kill(Named),
-    /// Start a killed or drained region again, and let it catch up
+    /// Restart a killed or drained region and let it catch up
     #[command(after_help = "Example:\n  hearth region restore eu-west")]
     Restore(Named),
-    /// Hand a region's shards and sessions to the others, without an error for anyone
+    /// Move a region's shards and sessions to other regions without client errors
     #[command(after_help = "Example:\n  hearth region drain eu-west")]
     Drain(Named),
-    /// Let other regions serve what lives in one in class `region`; of one that is lost, show first
-    /// what would be missing
+    /// Fail over a region's single-region conversations (durability `region`). If the region is
+    /// down, print the possible data loss first. With --admin, use any core in the zone
     #[command(
         after_help = "Examples:\n  hearth region failover eu-west\n  hearth region failover eu-west --accept-loss\n  hearth region \
                       failover eu-west --admin http://10.0.0.7:9080 --token-file /etc/hearth/admin.token"
     )]
     Failover(Failover),
-    /// Let a region that was failed over serve again what lives there; nothing is lost by it
+    /// Return a failed-over region's conversations to it, without data loss. With --admin, use any
+    /// core in the zone
     #[command(after_help = "Example:\n  hearth region failback eu-west")]
     Failback(Failback),
 }
 
 #[derive(Args, Debug)]
 struct Failover {
-    /// The region, as the world file names it
+    /// Region name
     name: String,
-    /// The region is lost: go on without what had not come over, until it returns
+    /// Fail over although the region is down. Messages that were not yet replicated are missing
+    /// until it returns
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
@@ -67,7 +70,7 @@ struct Failover {
 
 #[derive(Args, Debug)]
 struct Failback {
-    /// The region, as the world file names it
+    /// Region name
     name: String,
     #[command(flatten)]
     core: CoreAdmin,
@@ -77,7 +80,7 @@ struct Failback {
 
 #[derive(Args, Debug)]
 struct Named {
-    /// The region, as the world file names it
+    /// Region name
     name: String,
     #[command(flatten)]
     common: Common,
@@ -85,14 +88,14 @@ struct Named {
 
 #[derive(Args, Debug)]
 struct Common {
-    /// Print one JSON object a line
+    /// Print one JSON object per line
     #[arg(long)]
     json: bool,
     #[command(flatten)]
     data: DataDir,
 }
 
-/// Single nodes of the local mesh
+/// Simulate the failure of a node in the local mesh
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth node kill r1/core/2")]
 pub(crate) struct NodeOptions {
@@ -102,23 +105,23 @@ pub(crate) struct NodeOptions {
 
 #[derive(Subcommand, Debug)]
 enum NodeVerb {
-    /// Drop a node's tasks and sockets at once
+    /// Simulate a crash: stop a node immediately and close its sockets
     #[command(after_help = "Example:\n  hearth node kill r1/core/2")]
     Kill(Node),
-    /// Start a killed node again
+    /// Restart a killed node
     #[command(after_help = "Example:\n  hearth node restore r1/core/2")]
     Restore(Node),
 }
 
 #[derive(Args, Debug)]
 struct Node {
-    /// The node, as `hearth region status` shows it
+    /// Node ID, as shown by `hearth region status`
     node: NodeId,
     #[command(flatten)]
     common: Common,
 }
 
-/// Direct ways between two regions of the local mesh
+/// Simulate a network failure between two regions of the local mesh
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
 pub(crate) struct LinkOptions {
@@ -128,19 +131,19 @@ pub(crate) struct LinkOptions {
 
 #[derive(Subcommand, Debug)]
 enum LinkVerb {
-    /// Let nothing pass directly between two regions
+    /// Drop all direct traffic between two regions
     #[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
     Cut(Ends),
-    /// Undo a cut
+    /// Restore direct traffic between two regions
     #[command(after_help = "Example:\n  hearth link heal eu-west us-east")]
     Heal(Ends),
 }
 
 #[derive(Args, Debug)]
 struct Ends {
-    /// A region
+    /// First region
     a: String,
-    /// Another
+    /// Second region
     b: String,
     #[command(flatten)]
     common: Common,

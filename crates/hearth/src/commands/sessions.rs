@@ -7,7 +7,7 @@ use control_api::EndedSessions;
 use control_api::client::{Control, CoreAdmin};
 use control_api::discovery::DataDir;
 
-/// Sessions of clients
+/// Disconnect client sessions
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth sessions end --tenant demo --user ann")]
 pub(crate) struct Options {
@@ -17,8 +17,8 @@ pub(crate) struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Close the sessions of a user, or of all users of a tenant, with 4001; a client that has a
-    /// good token may come again
+    /// Close the sessions of one user or a whole tenant with close code 4001. Clients with a valid
+    /// token can reconnect. With --admin, run the command once for each edge
     #[command(
         after_help = "Examples:\n  hearth sessions end --tenant demo --user ann\n  hearth sessions end --tenant demo \
                             --admin http://10.0.0.8:9400 --token-file /etc/hearth/admin.token"
@@ -28,16 +28,15 @@ enum Verb {
 
 #[derive(Args, Debug)]
 struct End {
-    /// The tenant
+    /// Tenant whose sessions to close
     #[arg(long)]
     tenant: String,
-    /// One of its users; all, when left out
+    /// Close only this user's sessions [default: all users]
     #[arg(long)]
     user: Option<String>,
-    /// Of a real deployment, each edge is asked by itself.
     #[command(flatten)]
     edge: CoreAdmin,
-    /// Print one JSON object
+    /// Print the result as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -11,14 +11,14 @@ use anyhow::{Context as _, bail};
 /// The program, beside this one.
 const PROGRAM: &str = "hearth-sim";
 
-/// Rehearse losses on virtual time: scenarios, drawn faults, replays of any seed
+/// Run the deterministic simulator: failure scenarios, random faults and replays from a seed
 #[derive(clap::Args, Debug)]
 #[command(
     disable_help_flag = true,
     after_help = "Examples:\n  hearth sim run region-loss --report loss.html\n  hearth sim explore --minutes 5"
 )]
 pub(crate) struct Options {
-    /// What the simulator is told; `hearth sim --help` says more
+    /// Arguments for the simulator; see `hearth sim --help`
     #[arg(trailing_var_arg = true, allow_hyphen_values = true, value_name = "ARGS")]
     args: Vec<OsString>,
 }

@@ -5,27 +5,27 @@ use control_api::access;
 use control_api::discovery::DataDir;
 use wire::{TenantId, UserId};
 
-/// An identity token of the local mesh, alone on stdout
+/// Print an identity token for a user of the local mesh
 #[derive(clap::Args, Debug)]
 #[command(after_help = "Example:\n  curl -H \"Authorization: Bearer $(hearth token --user ann)\" \
                         http://127.0.0.1:PORT/v1/inbox")]
 pub(crate) struct Options {
-    /// Whom it speaks for: any name of 1 to 128 bytes; nobody needs to be registered
+    /// User ID: any name of 1 to 128 bytes. Users do not need to be registered
     #[arg(long, short, value_name = "USER")]
     user: UserId,
-    /// Whose user [default: the first tenant of the mesh]
+    /// The user's tenant [default: the first tenant]
     #[arg(long, short, value_name = "TENANT")]
     tenant: Option<String>,
-    /// How long it is good, in seconds
+    /// Token lifetime in seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 3_600, value_parser = clap::value_parser!(u64).range(1..=31_536_000))]
     ttl: u64,
-    /// Name a device in the token
+    /// Device ID to include in the token
     #[arg(long, value_name = "DEVICE")]
     device: Option<wire::DeviceId>,
-    /// Give the user a role in the tenant: tenant_admin or moderator; may be repeated
+    /// Grant a tenant role: tenant_admin or moderator. Can be repeated
     #[arg(long = "role", value_name = "ROLE")]
     roles: Vec<String>,
-    /// Print a JSON object instead of the bare token
+    /// Print the token and its expiry time as JSON
     #[arg(long)]
     json: bool,
     #[command(flatten)]

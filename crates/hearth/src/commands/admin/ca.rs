@@ -15,7 +15,7 @@ use wire::NodeId;
 const CERT: &str = "node.pem";
 const KEY: &str = "node.key.pem";
 
-/// The mesh's certificate authority: whoever holds its key can be any node
+/// Manage the certificate authority (CA) that authenticates nodes to each other
 #[derive(Args, Debug)]
 #[command(
     after_help = "Examples:\n  hearth admin ca init --dir ca\n  hearth admin ca issue --dir ca --node eu-west/core/1 --world \
@@ -28,80 +28,80 @@ pub(crate) struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Make an authority: ca.pem, which every node trusts, and ca.key.pem, which stays with the
-    /// operator
+    /// Create a CA: ca.pem, which every node trusts, and ca.key.pem. Keep the key private, because
+    /// anyone who has it can impersonate any node
     #[command(after_help = "Example:\n  hearth admin ca init --dir ca")]
     Init {
-        /// Where to
+        /// Directory in which to create the CA
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Replace the one that is there; its certificates are worth nothing then
+        /// Overwrite an existing CA. The new CA does not validate certificates issued by the old
+        /// one
         #[arg(long)]
         force: bool,
-        /// Print a JSON object with the files that were written
+        /// Print the paths of the written files as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Issue a node's certificate: node.pem and node.key.pem, and ca.pem beside them
+    /// Issue a node certificate. Writes node.pem, node.key.pem and a copy of ca.pem
     #[command(
         after_help = "Example:\n  hearth admin ca issue --dir ca --node eu-west/core/1 --world world.toml --out eu-west-core-1"
     )]
     Issue {
-        /// Where the authority is
+        /// Directory containing the CA
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// For whom: region (a name of the world), role and name
+        /// Node to issue the certificate for, as REGION/ROLE/NAME
         #[arg(long, value_name = "NODE")]
         node: String,
-        /// The world, which knows the region's number
+        /// World file that defines the node's region
         #[arg(long, value_name = "FILE")]
         world: PathBuf,
-        /// Where to; what is written there is as private as the key
+        /// Output directory. It will contain the node's private key
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// How long it holds
+        /// Validity period in days
         #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
-        /// Replace what is there
+        /// Overwrite existing files
         #[arg(long)]
         force: bool,
-        /// Print a JSON object with the files that were written
+        /// Print the paths of the written files as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Issue a node's next certificate, with a new key, in the place of its last one; the node takes
-    /// it by a reload
+    /// Replace a node's certificate and key with new ones. The node uses them after a reload
     #[command(
         after_help = "Example:\n  hearth admin ca renew --dir ca --out eu-west-core-1 && curl -X POST -H \"authorization: \
                             Bearer $SECRET\" http://127.0.0.1:9400/reload"
     )]
     Renew {
-        /// Where the authority is
+        /// Directory containing the CA
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Where the node's certificate is
+        /// Directory containing the node's current certificate
         #[arg(long, value_name = "DIR")]
         out: PathBuf,
-        /// How long it holds
+        /// Validity period in days
         #[arg(long, default_value_t = DAYS, value_parser = clap::value_parser!(u32).range(1..=3650))]
         days: u32,
-        /// Print a JSON object with the files that were written
+        /// Print the paths of the written files as JSON
         #[arg(long)]
         json: bool,
     },
-    /// Add a certificate to the list of revoked ones; every node that has the list takes it by a
-    /// reload, and closes the links that the certificate has proven
+    /// Add a certificate to a revocation list. Nodes that reload the list close the links
+    /// authenticated with that certificate
     #[command(
         after_help = "Example:\n  hearth admin ca revoke --cert eu-west-core-1/node.pem --list revoked.txt"
     )]
     Revoke {
-        /// The certificate; its key is not needed
+        /// Certificate to revoke. Its private key is not needed
         #[arg(long, value_name = "FILE")]
         cert: PathBuf,
-        /// The list, as `[mesh] revoked` names it; made if it is not there
+        /// Revocation list (the file set in `[mesh] revoked`). Created if it does not exist
         #[arg(long, value_name = "FILE")]
         list: PathBuf,
-        /// Print a JSON object with the files that were written
+        /// Print the paths of the written files as JSON
         #[arg(long)]
         json: bool,
     },

@@ -6,7 +6,7 @@ use auth::{DevIssuer, StreamKey};
 use clap::{Args, Subcommand};
 use cli_io::out;
 
-/// The signing keys that all edges of a mesh share
+/// Manage the token signing keys shared by all edges
 #[derive(Args, Debug)]
 #[command(after_help = "Example:\n  hearth admin keys init --dir keys")]
 pub(crate) struct Options {
@@ -16,18 +16,20 @@ pub(crate) struct Options {
 
 #[derive(Subcommand, Debug)]
 enum Verb {
-    /// Make stream.pem, which signs stream tokens; one that is there stays
+    /// Create stream.pem, the key that signs stream tokens. An existing key is kept
     #[command(
-        after_help = "Example:\n  hearth admin keys init --dir keys\nThen copy the folder to every edge, readable by its user alone."
+        after_help = "Example:\n  hearth admin keys init --dir keys\nThen copy the directory to every edge, and make it readable only by the user that runs \
+        the edge."
     )]
     Init {
-        /// Where to
+        /// Directory in which to create the keys
         #[arg(long, value_name = "DIR")]
         dir: PathBuf,
-        /// Make dev.pem too, which speaks for every user of every tenant: for tests
+        /// Also create dev.pem, a key that can sign tokens for any user of any tenant. For testing
+        /// only
         #[arg(long)]
         dev: bool,
-        /// Print a JSON object with the ids of the keys
+        /// Print the key IDs as JSON
         #[arg(long)]
         json: bool,
     },
