@@ -11,7 +11,7 @@ use serde_json::Value;
 
 const ANSWER_WAIT: Duration = Duration::from_secs(5);
 
-pub(super) struct Admins {
+pub(super) struct AdminClient {
     http: Plain,
     urls: Vec<String>,
 }
@@ -49,7 +49,7 @@ impl Traffic {
     }
 }
 
-impl Admins {
+impl AdminClient {
     pub(super) fn new(urls: Vec<String>) -> Self {
         Self { http: Plain::new(Arc::new(net::OsNet)), urls }
     }

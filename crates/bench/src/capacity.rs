@@ -89,7 +89,7 @@ const MEASURED: Costs = Costs {
 
 /// Of one region, while it stands in for a lost one.
 #[derive(Debug, PartialEq, Serialize)]
-struct Needs {
+struct Requirements {
     messages_per_s: f64,
     sessions: f64,
     edge_cpus: f64,
@@ -148,7 +148,7 @@ impl Costs {
     }
 }
 
-fn needs(options: &Options, costs: &Costs) -> Needs {
+fn needs(options: &Options, costs: &Costs) -> Requirements {
     let others = f64::from(options.regions - 1);
     let share = 1.0 / others.max(1.0);
     let messages_per_s = options.messages_per_day / DAY_S * options.peak * share;
@@ -160,7 +160,7 @@ fn needs(options: &Options, costs: &Costs) -> Needs {
     let nodes = |cpus: f64| (cpus / options.node_cpus / options.utilisation).ceil().max(2.0);
     let stored = costs.history_bytes * options.history_days + costs.log_bytes * LOG_DAYS;
     let gbit_per_s = |bytes: f64| messages_per_s * bytes * 8.0 / 1e9;
-    Needs {
+    Requirements {
         messages_per_s,
         sessions,
         edge_cpus,
@@ -176,14 +176,15 @@ fn needs(options: &Options, costs: &Costs) -> Needs {
     }
 }
 
-fn for_people(options: &Options, costs: &Costs, needs: &Needs) -> String {
+fn for_people(options: &Options, costs: &Costs, needs: &Requirements) -> String {
     let Options {
         peak, online, receivers, regions, history_days, node_cpus, edge_sessions, ..
     } = options;
     let Costs { edge_cpu_us, core_cpu_us, delivery_cpu_us, session_kib, .. } = costs;
     let Costs { delivery_bytes, crossing_bytes, history_bytes, log_bytes, .. } = costs;
-    let Needs { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } = needs;
-    let Needs { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } = needs;
+    let Requirements { messages_per_s, sessions, edge_cpus, core_cpus, edges, cores, .. } = needs;
+    let Requirements { session_memory_gib, disk_tib, egress_gbit_per_s, ocean_gbit_per_s, .. } =
+        needs;
     let (mean, percent) = (options.messages_per_day / DAY_S, options.utilisation * 100.0);
     let whom = match regions {
         1 => "The one region needs".into(),

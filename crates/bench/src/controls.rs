@@ -21,11 +21,11 @@ use wire::stream::Purpose;
 use wire::{Durability, Epoch, NodeId, Position, RegionId, ShardId, Slot, ZoneId};
 
 use super::control::server::self_signed;
-use super::doubts;
 use super::load::BODY;
 use super::progress::Progress;
 use super::report::{Column, Plot, Report};
 use super::samples::{Samples, ratio, spread};
+use super::warnings;
 
 const ROUNDS: u32 = 3;
 const LOOPBACK: SocketAddr = SocketAddr::new(std::net::IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
@@ -40,7 +40,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Part {
+enum Baseline {
     Tcp,
     Tls,
     Quic,
@@ -48,7 +48,7 @@ enum Part {
     Quorum,
 }
 
-impl Part {
+impl Baseline {
     /// Each after the one that it is compared with.
     const ALL: [Self; 5] = [Self::Tcp, Self::Tls, Self::Quic, Self::Sync, Self::Quorum];
 
@@ -89,8 +89,8 @@ pub(super) async fn run(
 ) -> anyhow::Result<()> {
     report.load(json!({"seconds": duration.as_secs_f64(), "bytes": BODY.len()}));
     report.note("The echoes cross loopback. The statements are an append and a read of the fence, at two of three replicas of the embedded store, under TMPDIR.");
-    let (mut measured, mut noise) = (Vec::<(Part, Samples)>::new(), None::<f64>);
-    for part in Part::ALL {
+    let (mut measured, mut noise) = (Vec::<(Baseline, Samples)>::new(), None::<f64>);
+    for part in Baseline::ALL {
         progress.step(part.name());
         let (mut times, mut rounds) = (Samples::default(), Vec::new());
         for _ in 0..ROUNDS {
@@ -99,7 +99,7 @@ pub(super) async fn run(
             times.add(&round);
         }
         noise = noise.into_iter().chain(spread(&rounds)).reduce(f64::max);
-        report.doubt(doubts::of_samples(times.len()));
+        report.warn(warnings::check_sample_count(times.len()));
         let earlier = measured.iter().find(|(earlier, _)| *earlier == part.control());
         let control = earlier.map_or(&times, |(_, times)| times).p50();
         let micros = |ms: Option<f64>| ms.map(|ms| ms * 1e3);

@@ -12,14 +12,14 @@ use control_api::client::Control;
 use serde_json::json;
 use wire::{ConversationId, Durability};
 
-use super::admin::{Admins, Event};
+use super::admin::{AdminClient, Event};
 use super::load::{Flow, Load, Pace, Sample, Sends};
-use super::options::{Failover, How};
+use super::options::{Failover, FailureMode};
 use super::report::{Column, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Login, Role, Sessions};
 use super::target::{Group, Target, Tenant};
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const RATE: f64 = 100.0;
 const SECONDS: f64 = 16.0;
@@ -63,14 +63,14 @@ impl Outage {
         target: &Target,
         dir: &Path,
         region: &str,
-        how: How,
+        how: FailureMode,
     ) -> anyhow::Result<Option<Self>> {
         let regions = Control::open(dir)?.regions().await?;
         if let Some(out) = regions.iter().find(|it| it.state != RegionState::Up) {
             bail!("{} is {}; failover needs all regions up", out.name, out.state);
         }
         let outage = || Self { dir: dir.to_owned(), region: region.to_owned() };
-        Ok((how != How::Move && !target.is_own()).then(outage))
+        Ok((how != FailureMode::Move && !target.is_own()).then(outage))
     }
 
     pub(super) async fn restore(
@@ -167,9 +167,9 @@ pub(super) async fn run(
     });
     let acked: Vec<_> = acked.collect();
     let parts = match options.how {
-        How::Kill => Parts::wait_for(&target.admins, name, &ids, lost_ms).await,
+        FailureMode::Kill => Phases::wait_for(&target.admins, name, &ids, lost_ms).await,
         // A planned change goes shard by shard: it has no moments that all of them share.
-        How::Drain | How::Move => Parts::default(),
+        FailureMode::Drain | FailureMode::Move => Phases::default(),
     };
     report.check("failover", &outcome);
     for &from in &others {
@@ -205,15 +205,15 @@ async fn stage(
 
 async fn lose(
     control: &Control,
-    how: How,
+    how: FailureMode,
     region: &str,
     conversations: &[ConversationId],
     next: &str,
 ) -> anyhow::Result<()> {
     match how {
-        How::Kill => control.change_region(region, "kill").await.map(drop),
-        How::Drain => control.change_region(region, "drain").await.map(drop),
-        How::Move => {
+        FailureMode::Kill => control.change_region(region, "kill").await.map(drop),
+        FailureMode::Drain => control.change_region(region, "drain").await.map(drop),
+        FailureMode::Move => {
             let moves = conversations.iter().map(|id| control.move_conversation(id, next));
             futures_util::future::try_join_all(moves).await.map(drop)
         }
@@ -222,17 +222,17 @@ async fn lose(
 
 /// Milliseconds since the loss.
 #[derive(Clone, Copy, Default)]
-struct Parts {
+struct Phases {
     /// The last claimant had given up the region's cores.
     detected: Option<f64>,
     /// The last shard of the load had a new owner.
     claimed: Option<f64>,
 }
 
-impl Parts {
+impl Phases {
     /// The timeline lags, and a load may end with the first ack after the pause.
     async fn wait_for(
-        admins: &Admins,
+        admins: &AdminClient,
         region: &str,
         conversations: &[ConversationId],
         lost_ms: u64,
@@ -269,7 +269,7 @@ fn row(
     tenant: &Tenant,
     (from, home): (usize, usize),
     acked: &[Acked],
-    Parts { detected, claimed }: Parts,
+    Phases { detected, claimed }: Phases,
     lost: usize,
 ) {
     let theirs = || acked.iter().filter(|ack| ack.from == from);
@@ -278,8 +278,8 @@ fn row(
     let (mut before, mut after) = (Samples::default(), Samples::default());
     theirs().filter(|ack| ack.at_s() < 0.0).for_each(|ack| before.record(ack.took));
     theirs().filter(|ack| ack.due_s > resumed_s).for_each(|ack| after.record(ack.took));
-    let few = doubts::of_samples(before.len().min(after.len()));
-    report.doubt(few.map(|few| format!("before or after the pause, {few}")));
+    let few = warnings::check_sample_count(before.len().min(after.len()));
+    report.warn(few.map(|few| format!("before or after the pause, {few}")));
     let pause_ms = longest.map(|ack| ack.took.as_secs_f64() * 1e3);
     // The claim is seen up to a look later than it happened, and so perhaps after the ack.
     let claimed = claimed.map(|ms| ms.min(resumed_s * 1e3));
@@ -295,7 +295,7 @@ fn row(
     report.row(COLUMNS, row);
 }
 
-fn timeline(report: &mut Report, acked: &[Acked], parts: Parts, how: &str) {
+fn timeline(report: &mut Report, acked: &[Acked], parts: Phases, how: &str) {
     let bucket = |seconds: f64| (seconds / BUCKET_S).floor() as i64;
     let (mut longest, mut counts) = (BTreeMap::<i64, f64>::new(), BTreeMap::<i64, f64>::new());
     for ack in acked {

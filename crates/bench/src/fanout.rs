@@ -14,7 +14,7 @@ use super::samples::{Samples, ratio, spread};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
 use super::usage::Meter;
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const RECEIVERS: usize = 1_000;
 const SECONDS: f64 = 9.0;
@@ -136,13 +136,15 @@ fn tell(
     let speed = |(ours, control): &(Round, Round)| {
         ratio(control.outcome.complete.mean(), ours.outcome.complete.mean())
     };
-    rounds.iter().for_each(|(ours, _)| report.doubt(doubts::of_service("hearth", &ours.outcome)));
+    rounds
+        .iter()
+        .for_each(|(ours, _)| report.warn(warnings::check_delivery("hearth", &ours.outcome)));
     rounds.retain(|round| speed(round).is_some());
     let controls: Vec<_> = rounds.iter().filter_map(|(_, it)| it.outcome.complete.p50()).collect();
     report.control_spread(spread(&controls));
     rounds.sort_by(|a, b| speed(a).partial_cmp(&speed(b)).expect("no ratio is NaN"));
     let Some(median @ (ours, control)) = rounds.get(rounds.len() / 2) else { return };
-    report.doubt(doubts::of_samples(ours.outcome.complete.len()));
+    report.warn(warnings::check_sample_count(ours.outcome.complete.len()));
     report.check("hearth", &ours.outcome);
     report.check("the control", &control.outcome);
     let row = json!({

@@ -15,7 +15,7 @@ use super::report::{Column, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 /// Each length is ten times the one before.
 const LENGTHS: u32 = 3;
@@ -95,7 +95,7 @@ pub(super) async fn run(
         }
         length += outcome.sent.div_ceil(2);
     }
-    report.doubt(doubts::of_samples(fewest));
+    report.warn(warnings::check_sample_count(fewest));
     report.note("A ratio is p50 in the long conversation over p50 in a short one. Pages are read again and again, so they come from the store's cache.");
     let plot = Plot::new("p50, by the length of the history", "messages", "ms");
     let plot = WHAT.iter().zip(lines).fold(plot, |plot, (what, line)| plot.line(what, line));
@@ -118,9 +118,9 @@ async fn fill(
         let load = Load { name: "", flows, pace: Pace::Once, warm_up: none, duration: none };
         let outcome = load.run(&run.quietly(), sessions, drop).await;
         sent += outcome.sent;
-        trouble = doubts::of_service("filling", &outcome);
+        trouble = warnings::check_delivery("filling", &outcome);
     }
-    report.doubt(trouble);
+    report.warn(trouble);
     sent
 }
 

@@ -10,7 +10,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::control::BareServer;
-use super::crowd::{self, Crowd};
+use super::population::{self, Population};
 use super::report::{Column, Plot, Report};
 use super::samples::ratio;
 use super::sessions::{Role, Sessions};
@@ -50,14 +50,14 @@ struct Reading {
 
 pub(super) async fn run(
     run: &Run<'_>,
-    options: &options::Crowd,
+    options: &options::PopulationOptions,
     target: &Target,
     report: &mut Report,
 ) -> anyhow::Result<()> {
     let pid = target
         .pid()
         .context("idle reads the memory of the mesh, so that must run on this machine")?;
-    let crowd = Crowd::gather(run, options, CONVERSATIONS, target, report).await?;
+    let crowd = Population::gather(run, options, CONVERSATIONS, target, report).await?;
     let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
     let bare = BareServer::start(run, target).await?;
     let (mut sessions, mut theirs) = (Sessions::new(), Sessions::new());
@@ -69,12 +69,12 @@ pub(super) async fn run(
         let before = usage::kernel_kib();
         for some in batch.chunks(AT_ONCE) {
             let opened = sessions.open(trust, some, Role::Sender).await?;
-            report.doubt(crowd.sync(&quiet, &mut sessions, opened, None).await);
+            report.warn(crowd.sync(&quiet, &mut sessions, opened, None).await);
         }
         ours.extend(Reading::take(pid, open, before, ours.last()).await);
         let before = usage::kernel_kib();
         let opened = bare.open(&mut theirs, batch.len(), Role::Sender).await?;
-        report.doubt(crowd.sync(&quiet, &mut theirs, opened, None).await);
+        report.warn(crowd.sync(&quiet, &mut theirs, opened, None).await);
         control.extend(Reading::take(bare.pid(), open, before, control.last()).await);
         if run.stop.is_cancelled() {
             break;
@@ -82,14 +82,14 @@ pub(super) async fn run(
     }
     let few =
         format!("too few samples: {open} sessions, and it needs {SESSIONS_MIN}; raise --receivers");
-    report.doubt((open < SESSIONS_MIN).then_some(few));
+    report.warn((open < SESSIONS_MIN).then_some(few));
     let (user_kib, kernel_kib) =
         (slope(&ours, |it| it.process_kib), slope(&ours, |it| it.kernel_kib));
     let shrank = user_kib.is_none();
-    report.doubt(shrank.then(|| "the memory of the mesh did not grow with its sessions".into()));
+    report.warn(shrank.then(|| "the memory of the mesh did not grow with its sessions".into()));
     let control_kib = slope(&control, |it| it.process_kib);
     let row = json!({
-        "transport": crowd::transport(target), "sessions": open, "users": crowd.users,
+        "transport": population::transport(target), "sessions": open, "users": crowd.users,
         "conversations": crowd.conversations, "ratio": ratio(user_kib, control_kib),
         "user_kib": user_kib, "control_user_kib": control_kib,
         "kernel_kib": kernel_kib, "control_kernel_kib": slope(&control, |it| it.kernel_kib),
@@ -97,7 +97,7 @@ pub(super) async fn run(
     });
     report.row(COLUMNS, row);
     report.note("The control is a bare WebSocket server with the same library. The kernel's share is half of what the whole machine grew by: both ends of each socket are on it.");
-    let title = format!("Growth of the process, {}", crowd::transport(target));
+    let title = format!("Growth of the process, {}", population::transport(target));
     let plot = Plot::new(&title, "sessions", "MiB");
     report.plots.push(plot.line("hearth", growth(&ours)).line("control", growth(&control)));
     Ok(())

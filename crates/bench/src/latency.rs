@@ -15,12 +15,12 @@ use wire::{ConversationId, Durability};
 use super::admin::Traffic;
 use super::load::{Flow, Load, Pace, Sends};
 use super::options::Latency;
-use super::path::{Path, Survey};
+use super::path::{Path, PathProbe};
 use super::report::{Column, Matrix, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target, Tenant};
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const RATE: f64 = 200.0;
 const SECONDS: f64 = 30.0;
@@ -48,7 +48,7 @@ const COLUMNS: &[Column] = &[
 
 /// From a sender's region to a group.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Way {
+struct Route {
     tenant: usize,
     durability: Durability,
     home: usize,
@@ -62,10 +62,10 @@ struct Times {
 }
 
 #[derive(Default)]
-struct Stage {
+struct Workload {
     flows: Vec<Flow>,
     /// Of each flow.
-    ways: Vec<Way>,
+    ways: Vec<Route>,
     /// Of each session.
     regions: Vec<usize>,
     /// Each group, and its home.
@@ -88,7 +88,7 @@ pub(super) async fn run(
     report.load(json!({"rate": rate, "seconds": duration.as_secs_f64(), "senders": senders, "receivers": receivers}));
 
     run.progress.step("making groups and sessions");
-    let (mut sessions, mut stage) = (Sessions::new(), Stage::default());
+    let (mut sessions, mut stage) = (Sessions::new(), Workload::default());
     for (at, tenant) in target.tenants.iter().enumerate() {
         stage.add(at, tenant, &mut sessions, senders, receivers).await?;
     }
@@ -98,7 +98,7 @@ pub(super) async fn run(
         report.note("The groups are new. For groups that their owner has loaded from the store, see --reloaded.");
     }
     stage.shuffle();
-    let survey = Survey::new(target, 0..regions).await?;
+    let survey = PathProbe::new(target, 0..regions).await?;
     let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
 
     let empty = || Times { ack: Samples::default(), deliver: vec![Samples::default(); regions] };
@@ -118,7 +118,9 @@ pub(super) async fn run(
 
     report.control_spread(after.as_ref().map(|after| before.spread(after)));
     report.check("latency", &outcome);
-    report.doubt(times.values().map(|times| times.ack.len()).min().and_then(doubts::of_samples));
+    report.warn(
+        times.values().map(|times| times.ack.len()).min().and_then(warnings::check_sample_count),
+    );
     report.note(survey.note());
     if first.strongest() == Durability::Region {
         report.note(
@@ -137,7 +139,7 @@ pub(super) async fn run(
     Ok(())
 }
 
-impl Stage {
+impl Workload {
     /// The groups, sessions and flows of one tenant.
     async fn add(
         &mut self,
@@ -166,7 +168,7 @@ impl Stage {
                     sends: Sends::Messages(id.to_string()),
                     receivers,
                 });
-                self.ways.push(Way { tenant: at, durability, home, from: self.regions[session] });
+                self.ways.push(Route { tenant: at, durability, home, from: self.regions[session] });
             }
         }
         Ok(())
@@ -199,7 +201,7 @@ impl Stage {
     fn shuffle(&mut self) {
         let rounds = SHUFFLED.div_ceil(self.flows.len());
         let mut order: Vec<_> = (0..rounds).flat_map(|_| 0..self.flows.len()).collect();
-        let (mut turns, random) = (BTreeMap::<Way, usize>::new(), RandomState::new());
+        let (mut turns, random) = (BTreeMap::<Route, usize>::new(), RandomState::new());
         // Every way has its turn before any has a second one.
         order.sort_by_cached_key(|&flow| {
             let turn = *turns.entry(self.ways[flow]).and_modify(|turn| *turn += 1).or_default();
@@ -210,9 +212,9 @@ impl Stage {
     }
 }
 
-fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Way, Times>) {
+fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Route, Times>) {
     let mut matrices = BTreeMap::new();
-    for (&Way { tenant: at, durability, home, from }, Times { ack, deliver }) in times {
+    for (&Route { tenant: at, durability, home, from }, Times { ack, deliver }) in times {
         let tenant = &target.tenants[at];
         let name = |region: usize| tenant.regions[region].name.as_str();
         let commit = path.commit(home, durability, tenant.is_leased);
@@ -238,7 +240,7 @@ fn rows(report: &mut Report, target: &Target, path: &Path, times: &BTreeMap<Way,
 }
 
 /// The percentiles of each class and fence, over all ways.
-fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Way, Times>) {
+fn figures(report: &mut Report, target: &Target, times: &BTreeMap<Route, Times>) {
     let mut merged = BTreeMap::<_, [Samples; 2]>::new();
     for (way, times) in times {
         let name = format!("{}, fence {}", way.durability, target.tenants[way.tenant].fence());

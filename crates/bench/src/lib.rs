@@ -8,9 +8,9 @@
 //! | [`control`], [`path`] | the controls: a bare server, and the round trips of the way |
 //! | [`latency`], [`throughput`], [`fanout`], [`idle`], [`storm`], [`presence`], [`failover`], [`history`] | the benchmarks |
 //! | [`controls`] | the parts of the way alone, without a mesh |
-//! | [`crowd`] | the many sessions of `idle` and `storm` |
+//! | [`population`] | the many sessions of `idle` and `storm` |
 //! | [`samples`], [`usage`], [`admin`] | times; CPU and memory; what the nodes count |
-//! | [`doubts`] | when a run is not to be trusted |
+//! | [`warnings`] | when a run is not to be trusted |
 //! | [`progress`], [`report`] | what is shown during a run, and after it |
 //!
 //! The crate also implements two related commands: [`replay`] and [`capacity`].
@@ -21,8 +21,6 @@ mod admin;
 pub mod capacity;
 mod control;
 mod controls;
-mod crowd;
-mod doubts;
 mod failover;
 mod fanout;
 mod history;
@@ -32,6 +30,7 @@ mod load;
 mod options;
 mod pacer;
 mod path;
+mod population;
 mod presence;
 mod progress;
 pub mod replay;
@@ -42,6 +41,7 @@ mod storm;
 mod target;
 mod throughput;
 mod usage;
+mod warnings;
 
 use std::time::Duration;
 
@@ -56,10 +56,10 @@ use self::options::{Bench, Command, Common, Controls, Output};
 use self::progress::Progress;
 use self::report::Report;
 use self::target::Source;
-use self::usage::Ticks;
+use self::usage::CpuTicks;
 
 /// After Ctrl-C a benchmark has this long to put its figures into the report.
-const WIND_UP: Duration = Duration::from_secs(3);
+const INTERRUPT_GRACE: Duration = Duration::from_secs(3);
 
 /// What every benchmark works with.
 struct Run<'a> {
@@ -119,7 +119,7 @@ async fn measure_controls(options: &Controls, far: &Handle, commit: &str) -> any
         signal = interrupts.next() => Err(signal.into()),
     };
     progress.finish();
-    report.doubt(outcome.as_ref().err().map(unfinished));
+    report.warn(outcome.as_ref().err().map(unfinished));
     write(&options.output, &report).and(outcome)
 }
 
@@ -140,7 +140,7 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
             signal = interrupts.next() => {
                 run.stop.cancel();
                 // The signal is the reason for whatever fails now.
-                let _ = tokio::time::timeout(WIND_UP, measuring).await;
+                let _ = tokio::time::timeout(INTERRUPT_GRACE, measuring).await;
                 Err(signal.into())
             }
         }
@@ -152,13 +152,13 @@ async fn measure_and_report(bench: &Bench, commit: &str) -> anyhow::Result<()> {
     run.progress.finish();
     if let Err(error) = &outcome {
         // Only one error is returned, and this one must not be lost.
-        restored.as_ref().err().into_iter().for_each(out::complain);
+        restored.as_ref().err().into_iter().for_each(out::print_error);
         if report.is_empty() && !error.is::<Interrupted>() {
             return outcome;
         }
-        report.doubt(Some(unfinished(error)));
+        report.warn(Some(unfinished(error)));
     }
-    report.doubt(doubts::of_memory(usage::machine_memory()));
+    report.warn(warnings::check_memory(usage::machine_memory()));
     write(&common.output, &report)?;
     outcome.and(restored)
 }
@@ -174,7 +174,7 @@ async fn measure(
         run.progress.step(source.opening());
         let target = source.open(tls).await?;
         report.describe(&target, run.common);
-        let before = Ticks::now(target.pid());
+        let before = CpuTicks::now(target.pid());
         match bench {
             Bench::Latency(options) => latency::run(run, options, &target, report).await?,
             Bench::Throughput(options) => throughput::run(run, options, &target, report).await?,
@@ -187,7 +187,7 @@ async fn measure(
             }
             Bench::History(options) => history::run(run, options, &target, report).await?,
         }
-        if let Some((now, before)) = Ticks::now(target.pid()).zip(before) {
+        if let Some((now, before)) = CpuTicks::now(target.pid()).zip(before) {
             report.other_programs(now.foreign_share(before));
         }
     }

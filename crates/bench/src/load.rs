@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use super::Run;
 use super::pacer::Pacer;
 use super::samples::Samples;
-use super::sessions::{Arrival, Sessions, What};
+use super::sessions::{Arrival, ArrivalKind, Sessions};
 use super::usage;
 
 /// Of every message.
@@ -233,17 +233,17 @@ impl<'a> Running<'a> {
     fn arrived(&mut self, arrival: Arrival, observe: &mut impl FnMut(Sample)) -> bool {
         let Arrival { session, at, what } = arrival;
         let (number, receiver) = match what {
-            What::Answer(number) => (number, None),
-            What::Message(number) => (number, Some(session)),
-            What::Presence(user) => match self.flips.get(user.as_str()) {
+            ArrivalKind::Answer(number) => (number, None),
+            ArrivalKind::Message(number) => (number, Some(session)),
+            ArrivalKind::Presence(user) => match self.flips.get(user.as_str()) {
                 Some((number, _)) => (*number, Some(session)),
                 None => return false,
             },
-            What::Refusal(number, code) => {
+            ArrivalKind::Refusal(number, code) => {
                 *self.outcome.refused.entry(code).or_default() += 1;
                 return number.is_some_and(|number| self.end(number));
             }
-            What::Closed => {
+            ArrivalKind::Closed => {
                 self.outcome.closed += 1;
                 return false;
             }

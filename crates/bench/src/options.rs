@@ -55,13 +55,13 @@ pub(super) enum Bench {
     #[command(
         after_help = "Example:\n  hearth bench idle --receivers 10000\n\nDefault: 5,000 sessions."
     )]
-    Idle(Crowd),
+    Idle(PopulationOptions),
     /// Measure a reconnect storm, in which all sessions reconnect at once, compared with a bare
     /// accept loop
     #[command(
         after_help = "Example:\n  hearth bench storm --receivers 2000\n\nDefault: 5,000 sessions."
     )]
-    Storm(Crowd),
+    Storm(PopulationOptions),
     /// Measure how long presence changes take to reach subscribers, for each pair of regions
     #[command(after_help = "Example:\n  hearth bench presence --rate 100\n\n\
         Defaults: 15 seconds, 50 changes per second, one subscriber per region.")]
@@ -121,18 +121,18 @@ pub(super) struct Common {
     #[command(flatten, next_help_heading = "Local mesh")]
     pub(super) data: DataDir,
     /// Tenant to send as [default: the first tenant]
-    #[arg(long, short, value_name = "TENANT", conflicts_with_all = ["edge", "Own"])]
+    #[arg(long, short, value_name = "TENANT", conflicts_with_all = ["edge", "TemporaryMeshOptions"])]
     pub(super) tenant: Option<String>,
     #[command(flatten, next_help_heading = "Deployment")]
     pub(super) deployment: Deployment,
     #[command(flatten, next_help_heading = "Temporary mesh")]
-    pub(super) own: Own,
+    pub(super) own: TemporaryMeshOptions,
 }
 
 #[derive(clap::Args, Debug)]
 pub(super) struct Deployment {
     /// URL of one edge in each region
-    #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "token_file", conflicts_with = "Own")]
+    #[arg(long, value_name = "URL", num_args = 1.., value_parser = base_url, requires = "token_file", conflicts_with = "TemporaryMeshOptions")]
     pub(super) edge: Vec<String>,
     /// File of identity tokens for one tenant, one per line. Rate limits apply per user, so more
     /// tokens allow a higher rate
@@ -147,7 +147,7 @@ pub(super) struct Deployment {
 }
 
 #[derive(clap::Args, Debug, Default, PartialEq)]
-pub(super) struct Own {
+pub(super) struct TemporaryMeshOptions {
     /// World file, or a built-in world: three-regions, six-regions or one-region. Rate limits are
     /// disabled
     #[arg(long, value_name = "FILE")]
@@ -198,7 +198,7 @@ pub(super) struct Fanout {
 }
 
 #[derive(clap::Args, Debug)]
-pub(super) struct Crowd {
+pub(super) struct PopulationOptions {
     /// Conversations per user [default: 20 for idle, 1 for storm]
     #[arg(long, value_name = "N", value_parser = value_parser!(u16).range(0..=1_000))]
     pub(super) conversations: Option<u16>,
@@ -216,7 +216,7 @@ pub(super) struct Failover {
     pub(super) region: Option<String>,
     /// How to take the region out of service
     #[arg(long, value_enum, default_value = "kill")]
-    pub(super) how: How,
+    pub(super) how: FailureMode,
     #[command(flatten)]
     common: Common,
 }
@@ -232,7 +232,7 @@ pub(super) struct History {
 }
 
 #[derive(clap::ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum How {
+pub(super) enum FailureMode {
     /// Crash its nodes and store replica
     Kill,
     /// Hand its shards over gracefully
@@ -243,7 +243,7 @@ pub(super) enum How {
 
 /// What a benchmark wants of a mesh of its own, where the options are silent.
 #[derive(Clone, Copy)]
-pub(super) struct Needs {
+pub(super) struct MeshDefaults {
     pub(super) world: &'static str,
     pub(super) wan: bool,
     pub(super) fences: &'static [&'static str],
@@ -271,23 +271,27 @@ impl Bench {
             | Self::Presence(common)
             | Self::Throughput(Throughput { common, .. })
             | Self::Fanout(Fanout { common, .. })
-            | Self::Idle(Crowd { common, .. })
-            | Self::Storm(Crowd { common, .. })
+            | Self::Idle(PopulationOptions { common, .. })
+            | Self::Storm(PopulationOptions { common, .. })
             | Self::Failover(Failover { common, .. })
             | Self::History(History { common, .. }) => common,
         }
     }
 
-    pub(super) fn needs(&self) -> Needs {
-        let usual =
-            Needs { world: "three-regions", wan: false, fences: &["read"], transports: &[false] };
+    pub(super) fn needs(&self) -> MeshDefaults {
+        let usual = MeshDefaults {
+            world: "three-regions",
+            wan: false,
+            fences: &["read"],
+            transports: &[false],
+        };
         match self {
-            Self::Latency(_) => Needs { wan: true, fences: &["read", "lease"], ..usual },
-            Self::Presence(_) => Needs { wan: true, ..usual },
+            Self::Latency(_) => MeshDefaults { wan: true, fences: &["read", "lease"], ..usual },
+            Self::Presence(_) => MeshDefaults { wan: true, ..usual },
             Self::Idle(_) | Self::Storm(_) => {
-                Needs { world: "one-region", transports: &[false, true], ..usual }
+                MeshDefaults { world: "one-region", transports: &[false, true], ..usual }
             }
-            Self::History(_) => Needs { world: "one-region", ..usual },
+            Self::History(_) => MeshDefaults { world: "one-region", ..usual },
             Self::Throughput(_) | Self::Fanout(_) | Self::Failover(_) => usual,
         }
     }

@@ -32,14 +32,14 @@ pub(super) struct Path {
 }
 
 /// Measures the path again and again.
-pub(super) struct Survey<'a> {
+pub(super) struct PathProbe<'a> {
     target: &'a Target,
     pings: Vec<Flow>,
     /// Where no admin listener knows the round trips: a group at home in each region.
     groups: Option<Vec<ConversationId>>,
 }
 
-impl<'a> Survey<'a> {
+impl<'a> PathProbe<'a> {
     /// `sessions`: one in each region, in their order.
     pub(super) async fn new(
         target: &'a Target,

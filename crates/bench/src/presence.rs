@@ -7,12 +7,12 @@ use anyhow::Context as _;
 use serde_json::json;
 
 use super::load::{Flow, Load, Pace, Sends};
-use super::path::Survey;
+use super::path::PathProbe;
 use super::report::{Column, Matrix, Plot, Report};
 use super::samples::{Samples, ratio};
 use super::sessions::{Role, Sessions};
 use super::target::Target;
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const RATE: f64 = 50.0;
 const SECONDS: f64 = 15.0;
@@ -60,7 +60,7 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     );
     tokio::time::sleep(SETTLE).await;
     // Its pings also pass over what the watchers have heard so far.
-    let survey = Survey::new(target, watching).await?;
+    let survey = PathProbe::new(target, watching).await?;
     let before = survey.measure(run, &mut sessions).await.context("the control has no answer")?;
 
     let flow = |(session, id)| Flow { session, sends: Sends::Presence(id), receivers };
@@ -82,7 +82,9 @@ pub(super) async fn run(run: &Run<'_>, target: &Target, report: &mut Report) -> 
     let after = survey.measure(run, &mut sessions).await;
     report.control_spread(after.as_ref().map(|after| before.spread(after)));
     report.check("presence", &outcome);
-    report.doubt(times.iter().flatten().map(Samples::len).min().and_then(doubts::of_samples));
+    report.warn(
+        times.iter().flatten().map(Samples::len).min().and_then(warnings::check_sample_count),
+    );
     report.note("A ratio is p50 over the way from one client to the other. The budget of p99 is one round trip and 250 ms.");
 
     let path = after.map_or(before.clone(), |after| before.min(&after));

@@ -5,17 +5,17 @@
 //! |---|---|
 //! | [`log`] | the lines of the files |
 //! | [`plan`] | who says what, when, under which id |
-//! | [`stage`] | one group a file, with its authors in it |
+//! | [`setup`] | one group a file, with its authors in it |
 //! | [`ledger`] | what was sent, acknowledged and seen; whether anything still moves |
-//! | [`authors`] | clients that say the lines |
+//! | [`senders`] | clients that say the lines |
 //! | [`watchers`] | a client in every region that sees every conversation |
 //! | [`verdict`] | the history from every region, the invariants, the summary |
 
-mod authors;
 mod ledger;
 pub mod log;
 mod plan;
-mod stage;
+mod senders;
+mod setup;
 mod verdict;
 mod watchers;
 
@@ -90,7 +90,7 @@ async fn replay(options: Options) -> anyhow::Result<()> {
     let progress = progress(options.json);
     progress.set_message("preparing groups and members");
     let plan = Plan::new(logs, options.speed)?;
-    let plan = Arc::new(stage::set(&access, plan, quiet_timeout).await?);
+    let plan = Arc::new(setup::set(&access, plan, quiet_timeout).await?);
     let ledger = Arc::new(Ledger::new(plan.clone(), access.regions().len(), quiet_timeout));
     let bar = tokio::spawn(show(progress.clone(), ledger.clone()));
     let played = play(&access, &plan, &ledger).await;
@@ -111,7 +111,7 @@ async fn play(access: &Access, plan: &Arc<Plan>, ledger: &Arc<Ledger>) -> anyhow
     let watchers = watchers::Watchers::start(access, plan, ledger).await?;
     ledger.begin();
     tokio::select! {
-        done = authors::play(access, plan, ledger) => done?,
+        done = senders::play(access, plan, ledger) => done?,
         stuck = ledger.stuck() => return Err(stuck),
     }
     tokio::select! {

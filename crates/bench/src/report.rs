@@ -14,7 +14,7 @@ pub(super) use self::plot::Plot;
 use super::load::Outcome;
 use super::options::Common;
 use super::target::Target;
-use super::{doubts, usage};
+use super::{usage, warnings};
 
 /// The key in a row, and its heading.
 pub(super) type Column = (&'static str, &'static str);
@@ -83,7 +83,7 @@ impl Report {
     }
 
     /// With a reason, the run is not to be trusted.
-    pub(super) fn doubt(&mut self, reason: Option<String>) {
+    pub(super) fn warn(&mut self, reason: Option<String>) {
         if let Some(reason) = reason {
             self.trusted = false;
             add_once(&mut self.why, reason);
@@ -92,21 +92,21 @@ impl Report {
 
     /// Applies the doubts that every load has.
     pub(super) fn check(&mut self, load: &str, outcome: &Outcome) {
-        self.doubt(doubts::of_service(load, outcome));
-        self.doubt(doubts::of_generator(load, outcome));
+        self.warn(warnings::check_delivery(load, outcome));
+        self.warn(warnings::check_generator(load, outcome));
     }
 
     /// The noise of the run: how much the rounds of the control differ, as a share.
     pub(super) fn control_spread(&mut self, spread: Option<f64>) {
         let noise = spread.map(|it| format!("the control's rounds differ by {:.1} %", it * 100.0));
         self.environment.extend(noise.map(|noise| ("noise", noise)));
-        self.doubt(doubts::of_control(spread));
+        self.warn(warnings::check_control_spread(spread));
     }
 
     /// Their share of the machine's CPUs during the run.
     pub(super) fn other_programs(&mut self, share: f64) {
         self.environment.insert("other programs", format!("{:.0} % of the CPUs", share * 100.0));
-        self.doubt(doubts::of_machine(share));
+        self.warn(warnings::check_machine_load(share));
     }
 
     /// For a terminal.
@@ -131,7 +131,7 @@ impl Report {
         text +=
             if self.trusted { "\n\nThe run can be trusted." } else { "\n\nDo not trust this run:" };
         self.why.iter().for_each(|reason| text += &format!("\n- {reason}"));
-        cli_io::text::harmless_lines(&text)
+        cli_io::text::sanitize_lines(&text)
     }
 
     /// # Errors
@@ -227,9 +227,9 @@ mod tests {
     #[test]
     fn a_run_is_trusted_until_there_is_a_reason_and_names_each_once() {
         let mut report = report();
-        report.doubt(None);
+        report.warn(None);
         assert_eq!((&json!(report)["trusted"], &json!(report)["why"]), (&json!(true), &json!([])));
-        (0..2).for_each(|_| report.doubt(Some("noise".into())));
+        (0..2).for_each(|_| report.warn(Some("noise".into())));
         assert_eq!(json!(report)["why"], json!(["noise"]));
         assert_eq!(json!(report)["trusted"], false);
         assert_eq!(json!(report)["rows"][0]["p50_ms"], 123.457);

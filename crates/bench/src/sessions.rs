@@ -45,12 +45,12 @@ pub(super) enum Role {
 pub(super) struct Arrival {
     pub(super) session: usize,
     pub(super) at: Instant,
-    pub(super) what: What,
+    pub(super) what: ArrivalKind,
 }
 
 /// Numbers are those of [`Sessions::next_id`].
 #[derive(Debug, PartialEq)]
-pub(super) enum What {
+pub(super) enum ArrivalKind {
     /// An ack, a pong or the end of a sync.
     Answer(u64),
     Message(u64),
@@ -76,7 +76,7 @@ pub(super) struct Sessions {
     tasks: JoinSet<()>,
 }
 
-pub(super) struct Dialled {
+pub(super) struct Connected {
     socket: WebSocketStream<net::Stream>,
     pub(super) hello: Hello,
     put_off: u64,
@@ -114,7 +114,7 @@ impl Sessions {
             dials.map(|(session, login)| async move { (session, dial(trust, login).await) });
         let mut dials = dials.buffer_unordered(DIALS_AT_ONCE);
         while let Some((session, dialled)) = dials.next().await {
-            let Dialled { socket, hello, put_off } = dialled?;
+            let Connected { socket, hello, put_off } = dialled?;
             let (frames, waiting) = mpsc::channel(FRAMES_MAX);
             (self.frames[session], self.tickets[session]) = (Some(frames), hello.resume);
             self.put_off += put_off;
@@ -148,7 +148,7 @@ impl Sessions {
 }
 
 /// Connects and waits for `hello`. It comes again when the edge says so.
-pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Dialled> {
+pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Connected> {
     let attempts = async {
         let mut put_off = 0;
         let mut socket = loop {
@@ -159,12 +159,13 @@ pub(super) async fn dial(trust: &Trust, login: &Login) -> anyhow::Result<Dialled
             put_off += 1;
         };
         #[derive(Deserialize)]
-        struct First {
+        struct HelloFrame {
             payload: Hello,
         }
         let text = socket.next().await.context("it hung up before hello")??.into_text()?;
-        let First { payload: hello } = serde_json::from_str(&text).context("it said no hello")?;
-        anyhow::Ok(Dialled { socket, hello, put_off })
+        let HelloFrame { payload: hello } =
+            serde_json::from_str(&text).context("it said no hello")?;
+        anyhow::Ok(Connected { socket, hello, put_off })
     };
     let dialled = tokio::time::timeout(DIAL_TIMEOUT, attempts).await.map_err(anyhow::Error::from);
     dialled.flatten().with_context(|| format!("no session at {}", login.url))
@@ -190,7 +191,7 @@ async fn upgrade(
                 Some(seconds) if answer.status() == 503 => Ok(Err(Duration::from_secs(seconds))),
                 _ => {
                     let body = String::from_utf8_lossy(answer.body().as_deref().unwrap_or(&[]));
-                    bail!("status {} {}", answer.status().as_u16(), cli_io::text::harmless(&body))
+                    bail!("status {} {}", answer.status().as_u16(), cli_io::text::sanitize(&body))
                 }
             }
         }
@@ -250,23 +251,23 @@ impl Reader {
                 }
             }
         }
-        self.report(What::Closed).await;
+        self.report(ArrivalKind::Closed).await;
     }
 
-    async fn report(&self, what: What) {
+    async fn report(&self, what: ArrivalKind) {
         // Nobody listens any more when the run is over.
         let _ = self.tell.send(Arrival { session: self.session, at: Instant::now(), what }).await;
     }
 
-    fn read(&self, text: &str) -> Option<What> {
+    fn read(&self, text: &str) -> Option<ArrivalKind> {
         let frame: Frame<'_> = serde_json::from_str(text).ok()?;
         let id = frame.re.or(frame.client_msg_id).or(frame.payload.client_msg_id);
         let number = id.and_then(|id| id.strip_prefix(&self.prefix)?.parse().ok());
         match (frame.kind, self.role) {
-            ("message.ack" | "pong" | "sync.done", _) => number.map(What::Answer),
-            ("message.new", Role::Receiver) => number.map(What::Message),
-            ("presence", Role::Receiver) => frame.payload.user_id.map(What::Presence),
-            ("error", _) => Some(What::Refusal(number, frame.payload.code?.to_owned())),
+            ("message.ack" | "pong" | "sync.done", _) => number.map(ArrivalKind::Answer),
+            ("message.new", Role::Receiver) => number.map(ArrivalKind::Message),
+            ("presence", Role::Receiver) => frame.payload.user_id.map(ArrivalKind::Presence),
+            ("error", _) => Some(ArrivalKind::Refusal(number, frame.payload.code?.to_owned())),
             _ => None,
         }
     }

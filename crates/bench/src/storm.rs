@@ -6,13 +6,13 @@ use std::time::Instant;
 use serde_json::json;
 
 use super::control::BareServer;
-use super::crowd::{self, Crowd};
+use super::population::{self, Population};
 use super::report::{Column, Report};
 use super::samples::spread;
 use super::sessions::{Role, Sessions};
 use super::target::Target;
 use super::usage::Meter;
-use super::{Run, doubts, options};
+use super::{Run, options, warnings};
 
 const CONVERSATIONS: u16 = 1;
 const ROUNDS: usize = 3;
@@ -40,11 +40,11 @@ struct Round {
 
 pub(super) async fn run(
     run: &Run<'_>,
-    options: &options::Crowd,
+    options: &options::PopulationOptions,
     target: &Target,
     report: &mut Report,
 ) -> anyhow::Result<()> {
-    let crowd = Crowd::gather(run, options, CONVERSATIONS, target, report).await?;
+    let crowd = Population::gather(run, options, CONVERSATIONS, target, report).await?;
     let (count, trust) = (crowd.logins.len(), &target.tenant().trust);
     let bare = BareServer::start(run, target).await?;
     run.progress.step("opening the sessions");
@@ -64,7 +64,7 @@ pub(super) async fn run(
         let tickets = sessions.cut().await;
         let back = sessions.open(trust, &crowd.logins, Role::Sender).await?;
         let (back_ms, [cpu_us, ..]) = (ms_since(begun), meter.micros_each(count as u64));
-        report.doubt(crowd.sync(&quiet, &mut sessions, back, Some(&tickets)).await);
+        report.warn(crowd.sync(&quiet, &mut sessions, back, Some(&tickets)).await);
         let (resumed_ms, put_off) = (ms_since(begun), sessions.put_off);
         rounds.push(Round { back_ms, resumed_ms, cpu_us, put_off, control_ms, control_cpu_us });
         theirs.cut().await;
@@ -74,14 +74,14 @@ pub(super) async fn run(
     rounds.sort_by(|a, b| slowness(a).total_cmp(&slowness(b)));
     let Some(median) = rounds.get(rounds.len() / 2) else { return Ok(()) };
     let row = json!({
-        "transport": crowd::transport(target), "sessions": count, "users": crowd.users,
+        "transport": population::transport(target), "sessions": count, "users": crowd.users,
         "ratio": slowness(median), "back_ms": median.back_ms, "resumed_ms": median.resumed_ms,
         "control_back_ms": median.control_ms, "refusals": refusals,
         "cpu_us": median.cpu_us, "control_cpu_us": median.control_cpu_us,
     });
     report.row(COLUMNS, row);
     report.control_spread(spread(&rounds.iter().map(|it| it.control_ms).collect::<Vec<_>>()));
-    report.doubt(doubts::of_samples(count as u64));
+    report.warn(warnings::check_sample_count(count as u64));
     report.note("The ratio is the time from the cut to the last hello, over the control's: lower is better. 512 connect at once. The generator's own handshakes are in both times, so compare the CPU too.");
     Ok(())
 }

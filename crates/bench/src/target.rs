@@ -1,6 +1,6 @@
 //! The mesh that is measured: its edges, and the users who may ask it.
 
-mod own;
+mod temporary;
 mod tenant;
 
 use std::path::{Path, PathBuf};
@@ -13,11 +13,11 @@ use control_api::client::Control;
 use control_api::discovery::LocalMesh;
 use topology::{Fence, World};
 
-use self::own::OwnMesh;
+use self::temporary::TemporaryMesh;
 use self::tenant::Users;
 pub(super) use self::tenant::{Group, Tenant};
-use super::admin::Admins;
-use super::options::{Common, Needs, Own};
+use super::admin::AdminClient;
+use super::options::{Common, MeshDefaults, TemporaryMeshOptions};
 use super::sessions::{self, Login};
 
 /// A local mesh that does not answer within this is taken for one that was killed.
@@ -32,7 +32,7 @@ pub(super) struct Source<'a> {
 enum Kind {
     Local(PathBuf),
     Deployment,
-    Own(Needs),
+    TemporaryMeshOptions(MeshDefaults),
 }
 
 pub(super) struct Target {
@@ -42,10 +42,10 @@ pub(super) struct Target {
     pub(super) about: String,
     /// At least one. Only a mesh of its own has a second one, for the other fence.
     pub(super) tenants: Vec<Tenant>,
-    pub(super) admins: Admins,
+    pub(super) admins: AdminClient,
     /// None for a deployment.
     pub(super) local: Option<Local>,
-    own: Option<OwnMesh>,
+    own: Option<TemporaryMesh>,
 }
 
 /// A mesh on this machine.
@@ -65,18 +65,18 @@ pub(crate) struct Region {
 impl<'a> Source<'a> {
     /// # Errors
     /// When `--data` names a folder on which no mesh runs.
-    pub(super) async fn choose(common: &'a Common, needs: Needs) -> anyhow::Result<Self> {
+    pub(super) async fn choose(common: &'a Common, needs: MeshDefaults) -> anyhow::Result<Self> {
         let kind = if !common.deployment.edge.is_empty() {
             Kind::Deployment
-        } else if common.own != Own::default() {
-            Kind::Own(needs)
+        } else if common.own != TemporaryMeshOptions::default() {
+            Kind::TemporaryMeshOptions(needs)
         } else {
             match running(common).await {
                 Ok(dir) => Kind::Local(dir),
                 Err(error) if common.data.is_given() || common.tenant.is_some() => {
                     return Err(error);
                 }
-                Err(_) => Kind::Own(needs),
+                Err(_) => Kind::TemporaryMeshOptions(needs),
             }
         };
         Ok(Self { common, kind })
@@ -85,8 +85,8 @@ impl<'a> Source<'a> {
     /// One entry for each mesh that is to be measured: whether to start it with TLS.
     pub(super) fn transports(&self) -> Vec<bool> {
         match (&self.kind, self.common.own.tls) {
-            (Kind::Own(_), Some(tls)) => vec![tls],
-            (Kind::Own(needs), None) => needs.transports.to_vec(),
+            (Kind::TemporaryMeshOptions(_), Some(tls)) => vec![tls],
+            (Kind::TemporaryMeshOptions(needs), None) => needs.transports.to_vec(),
             (Kind::Local(_) | Kind::Deployment, _) => vec![false],
         }
     }
@@ -95,7 +95,7 @@ impl<'a> Source<'a> {
         match self.kind {
             Kind::Local(_) => "joining the local mesh",
             Kind::Deployment => "joining the deployment",
-            Kind::Own(_) => "starting a mesh of its own",
+            Kind::TemporaryMeshOptions(_) => "starting a mesh of its own",
         }
     }
 
@@ -115,8 +115,8 @@ impl<'a> Source<'a> {
                 Ok(target)
             }
             Kind::Deployment => deployment(self.common).await,
-            Kind::Own(needs) => {
-                let own = OwnMesh::start(self.common, *needs, tls).await?;
+            Kind::TemporaryMeshOptions(needs) => {
+                let own = TemporaryMesh::start(self.common, *needs, tls).await?;
                 let target = local(own.dir(), &own.tenants).await?;
                 Ok(Target { about: own.about.clone(), own: Some(own), ..target })
             }
@@ -167,7 +167,7 @@ async fn local(dir: &Path, names: &[String]) -> anyhow::Result<Target> {
         world: world.name,
         about: "the local mesh, on the embedded store".into(),
         tenants,
-        admins: Admins::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
+        admins: AdminClient::new(mesh.regions.iter().map(|it| it.admin.clone()).collect()),
         local: Some(Local { dir: dir.to_owned(), pid: mesh.pid }),
         own: None,
     })
@@ -203,7 +203,7 @@ async fn deployment(common: &Common) -> anyhow::Result<Target> {
     }
     let users = Users::given(tokens, &regions[0].edges[0], &trust).await?;
     let is_leased = common.fence.as_deref() == Some("lease");
-    let admins = Admins::new(given.admin.clone());
+    let admins = AdminClient::new(given.admin.clone());
     ensure!(given.admin.is_empty() || !admins.round_trips().await.is_empty(), "no --admin answers");
     Ok(Target {
         world: "deployment".into(),

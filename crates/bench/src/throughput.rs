@@ -14,7 +14,7 @@ use super::samples::{ratio, spread};
 use super::sessions::{Role, Sessions};
 use super::target::{Group, Target};
 use super::usage::Meter;
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const FIRST_RATE: f64 = 200.0;
 const SECONDS: f64 = 3.0;
@@ -48,7 +48,7 @@ const COLUMNS: &[Column] = &[
 ];
 
 /// Hearth or the control, with its senders.
-struct Side {
+struct Subject {
     name: &'static str,
     pid: Option<u32>,
     sessions: Sessions,
@@ -56,15 +56,15 @@ struct Side {
 }
 
 /// One load on one side.
-struct Taken {
+struct Measurement {
     outcome: Outcome,
     cpu_us: [Option<f64>; 4],
 }
 
 struct Step {
     pace: Pace,
-    ours: Taken,
-    control: Taken,
+    ours: Measurement,
+    control: Measurement,
     traffic: Option<Traffic>,
 }
 
@@ -91,12 +91,12 @@ pub(super) async fn run(
         let outcome = &step.ours.outcome;
         let bound = *bound.get_or_insert(outcome.complete.p50().unwrap_or(0.0) + BOUND_MS);
         let name = format!("{rate:.0} a second");
-        let is_served = doubts::of_service(&name, outcome).is_none();
+        let is_served = warnings::check_delivery(&name, outcome).is_none();
         let holds = is_served && outcome.complete.p99().is_some_and(|p99| p99 <= bound);
         if holds {
             report.check(&name, outcome);
         } else {
-            report.doubt(doubts::of_last_step(&name, outcome, bound));
+            report.warn(warnings::check_last_step(&name, outcome, bound));
         }
         step.row(report);
         steps.push(step);
@@ -112,12 +112,15 @@ pub(super) async fn run(
         rate *= 2.0;
         if rate > allowed.min(options.rate_max) {
             let limited = "the tenant's rate limit ended the rise, not the mesh: raise --senders, or use --world";
-            report.doubt((rate <= options.rate_max).then(|| limited.into()));
+            report.warn((rate <= options.rate_max).then(|| limited.into()));
             break;
         }
     }
-    report
-        .doubt(steps.first().and_then(|step| doubts::of_samples(step.ours.outcome.complete.len())));
+    report.warn(
+        steps
+            .first()
+            .and_then(|step| warnings::check_sample_count(step.ours.outcome.complete.len())),
+    );
     plot(report, &steps);
     if allowed >= CLOSED_RATE_MAX * senders as f64 {
         closed_loop(run, target, &mut sides, duration, report).await;
@@ -133,14 +136,14 @@ pub(super) async fn run(
 }
 
 /// All senders are in the first region, and so are their conversations.
-async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Result<[Side; 2]> {
+async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Result<[Subject; 2]> {
     let (tenant, durability) = (target.tenant(), target.tenant().strongest());
     let group = |owner| Group { home: 0, durability, owner, members: owner..owner + 1 };
     let ids = tenant.groups(&(0..senders).map(group).collect::<Vec<_>>()).await?;
     let side = |name, pid| {
         let sends = ids.iter().map(|id| Sends::Messages(id.to_string()));
         let flows = sends.enumerate().map(|(session, sends)| Flow { session, sends, receivers: 0 });
-        Side { name, pid, sessions: Sessions::new(), flows: flows.collect() }
+        Subject { name, pid, sessions: Sessions::new(), flows: flows.collect() }
     };
     let (mut ours, mut control) = (side("hearth", target.pid()), side("control", Some(bare.pid())));
     let logins: Vec<_> = (0..senders).map(|user| tenant.login(user, 0)).collect();
@@ -153,7 +156,7 @@ async fn sides(target: &Target, bare: &BareServer, senders: usize) -> anyhow::Re
 async fn closed_loop(
     run: &Run<'_>,
     target: &Target,
-    sides: &mut [Side; 2],
+    sides: &mut [Subject; 2],
     duration: Duration,
     report: &mut Report,
 ) {
@@ -161,7 +164,9 @@ async fn closed_loop(
     while rounds.len() < ROUNDS && !run.stop.is_cancelled() {
         rounds.push(Step::take(run, target, sides, pace, duration).await);
     }
-    rounds.iter().for_each(|it| report.doubt(doubts::of_service("closed loop", &it.ours.outcome)));
+    rounds
+        .iter()
+        .for_each(|it| report.warn(warnings::check_delivery("closed loop", &it.ours.outcome)));
     rounds.retain(|round| round.ratio().is_some());
     let controls: Vec<_> = rounds.iter().map(|round| round.control.outcome.rate()).collect();
     report.control_spread(spread(&controls));
@@ -173,8 +178,8 @@ async fn closed_loop(
     }
 }
 
-impl Side {
-    async fn take(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Taken {
+impl Subject {
+    async fn take(&mut self, run: &Run<'_>, pace: Pace, duration: Duration) -> Measurement {
         let name = match pace {
             Pace::Open { rate } => format!("{}: {rate:.0} a second", self.name),
             Pace::Closed { .. } | Pace::Once => format!("{}: closed loop", self.name),
@@ -182,7 +187,7 @@ impl Side {
         let load = Load { name: &name, flows: &self.flows, pace, warm_up: WARM_UP, duration };
         let meter = Meter::start(self.pid);
         let outcome = load.run(run, &mut self.sessions, drop).await;
-        Taken { cpu_us: meter.micros_each(outcome.sent), outcome }
+        Measurement { cpu_us: meter.micros_each(outcome.sent), outcome }
     }
 }
 
@@ -190,7 +195,7 @@ impl Step {
     async fn take(
         run: &Run<'_>,
         target: &Target,
-        [ours, control]: &mut [Side; 2],
+        [ours, control]: &mut [Subject; 2],
         pace: Pace,
         duration: Duration,
     ) -> Self {

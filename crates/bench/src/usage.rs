@@ -6,10 +6,10 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 /// What the threads of a process have used so far: the part of the mesh, and nanoseconds.
-struct Threads(HashMap<PathBuf, (Part, u64)>);
+struct Threads(HashMap<PathBuf, (Component, u64)>);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Part {
+enum Component {
     Edge,
     Core,
     Store,
@@ -27,9 +27,9 @@ impl Threads {
     }
 
     /// Microseconds since `before`, of one part or of all. Threads that have ended are missed.
-    fn micros_since(&self, before: &Self, only: Option<Part>) -> f64 {
+    fn micros_since(&self, before: &Self, only: Option<Component>) -> f64 {
         let threads = self.0.iter().filter(|(_, (part, _))| only.is_none_or(|only| only == *part));
-        let since = |(thread, (_, ns)): (_, &(Part, u64))| {
+        let since = |(thread, (_, ns)): (_, &(Component, u64))| {
             ns.saturating_sub(before.0.get::<PathBuf>(thread).map_or(0, |(_, ns)| *ns))
         };
         threads.map(since).sum::<u64>() as f64 / 1e3
@@ -50,7 +50,7 @@ impl Meter {
     /// Microseconds for each of so many operations: of all parts, the edges, the cores, the store.
     pub(super) fn micros_each(self, operations: u64) -> [Option<f64>; 4] {
         let both = Threads::of(self.pid).zip(self.before).filter(|_| operations > 0);
-        [None, Some(Part::Edge), Some(Part::Core), Some(Part::Store)].map(|only| {
+        [None, Some(Component::Edge), Some(Component::Core), Some(Component::Store)].map(|only| {
             let (now, before) = both.as_ref()?;
             Some(now.micros_since(before, only) / operations as f64)
         })
@@ -58,15 +58,15 @@ impl Meter {
 }
 
 /// `hearth up` names threads after their node.
-fn part(thread: &str) -> Part {
+fn part(thread: &str) -> Component {
     if thread.contains("/edge/") {
-        Part::Edge
+        Component::Edge
     } else if thread.contains("/core/") {
-        Part::Core
+        Component::Core
     } else if thread.starts_with("commit-") || thread.starts_with("fjall") {
-        Part::Store
+        Component::Store
     } else {
-        Part::Other
+        Component::Other
     }
 }
 
@@ -81,13 +81,13 @@ pub(super) fn own_cpu() -> Option<Duration> {
 
 /// Clock ticks of all CPUs so far.
 #[derive(Clone, Copy)]
-pub(super) struct Ticks {
+pub(super) struct CpuTicks {
     all: f64,
     /// Of neither this process, nor its ended children, nor the mesh. What a hypervisor took counts.
     foreign: f64,
 }
 
-impl Ticks {
+impl CpuTicks {
     pub(super) fn now(mesh: Option<u32>) -> Option<Self> {
         let numbers = |text: &str| text.split(' ').filter_map(|it| it.parse().ok()).collect();
         let of_process = |pid: u32| {

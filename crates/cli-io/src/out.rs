@@ -27,7 +27,7 @@ pub fn note(text: impl std::fmt::Display) {
 }
 
 /// An error with its causes as one line on stderr.
-pub fn complain(error: &anyhow::Error) {
+pub fn print_error(error: &anyhow::Error) {
     note(format_args!("hearth: {}", one_line(error)));
 }
 

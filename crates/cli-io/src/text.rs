@@ -57,12 +57,12 @@ pub fn decode(bytes: Vec<u8>, first_line: u64) -> Result<String, NotUtf8> {
 
 /// What may be shown on a terminal in one line: whatever others wrote, it moves no cursor and sets
 /// no colour.
-pub fn harmless(text: &str) -> String {
-    harmless_lines(text).replace('\n', " ")
+pub fn sanitize(text: &str) -> String {
+    sanitize_lines(text).replace('\n', " ")
 }
 
-/// As [`harmless`], with the lines that the text has.
-pub fn harmless_lines(text: &str) -> String {
+/// As [`sanitize`], with the lines that the text has.
+pub fn sanitize_lines(text: &str) -> String {
     let mut shown = String::with_capacity(text.len());
     let mut chars = text.chars().peekable();
     while let Some(c) = chars.next() {
@@ -104,15 +104,15 @@ mod tests {
 
     #[test]
     fn a_message_cannot_take_over_the_terminal() {
-        assert_eq!(harmless("a\x1b[2Jb\u{202e}c\nd"), "a\u{fffd}[2Jb\u{fffd}c d");
+        assert_eq!(sanitize("a\x1b[2Jb\u{202e}c\nd"), "a\u{fffd}[2Jb\u{fffd}c d");
         assert_eq!(
-            harmless("héllo ☃ 你好 👩\u{200d}👩\u{200d}👧"),
+            sanitize("héllo ☃ 你好 👩\u{200d}👩\u{200d}👧"),
             "héllo ☃ 你好 👩\u{200d}👩\u{200d}👧"
         );
     }
 
     #[test]
     fn lines_are_kept_whoever_ended_them() {
-        assert_eq!(harmless_lines("a\r\n\tb\rc\n\x07"), "a\n    b\nc\n\u{fffd}");
+        assert_eq!(sanitize_lines("a\r\n\tb\rc\n\x07"), "a\n    b\nc\n\u{fffd}");
     }
 }

@@ -24,7 +24,7 @@ fn main() -> ExitCode {
     match cli.run() {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
-            out::complain(&error);
+            out::print_error(&error);
             if let Some(interrupted) = error.downcast_ref::<Interrupted>() {
                 interrupted.die();
             }

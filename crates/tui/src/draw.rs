@@ -1,11 +1,11 @@
 //! One frame of the screen: rooms on the left, the talk in the middle, members on the right, the
 //! composer below.
 
-mod said;
+mod transcript;
 
 use std::time::Instant;
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Position, Rect};
 use ratatui::style::{Color, Modifier, Style};
@@ -48,7 +48,7 @@ pub(super) fn draw(
     scroll: Scroll,
 ) -> Scroll {
     let area = frame.area();
-    let rows = said::rows(composer.area().lines(), area.width.saturating_sub(2));
+    let rows = transcript::rows(composer.area().lines(), area.width.saturating_sub(2));
     let rows = rows.min(area.height / COMPOSER_PART).max(1);
     let [head, body, foot] =
         Layout::vertical([Constraint::Length(1), Constraint::Min(1), Constraint::Length(rows + 2)])
@@ -79,7 +79,7 @@ fn dim() -> Style {
 }
 
 fn draw_head(frame: &mut Frame<'_>, area: Rect, model: &Model) {
-    let who = format!(" {} of {} ", harmless(model.me.as_str()), model.tenant);
+    let who = format!(" {} of {} ", sanitize(model.me.as_str()), model.tenant);
     let (state, color) = match &model.link {
         Link::Connecting => ("connecting…".to_owned(), Color::Yellow),
         Link::Up { region } => (format!("● {region}"), Color::Green),
@@ -124,7 +124,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model) {
             Role::Admin => "☆ ",
             Role::Member => "  ",
         };
-        let name = harmless(&member.user_id);
+        let name = sanitize(&member.user_id);
         let (dot, color) = match model.presence_of(&member.user_id) {
             PresenceState::Online => ("● ", Color::Green),
             PresenceState::Away => ("◐ ", Color::Yellow),
@@ -134,7 +134,7 @@ fn draw_members(frame: &mut Frame<'_>, area: Rect, model: &Model) {
         Line::from(vec![
             Span::styled(dot, Style::new().fg(color)),
             Span::raw(mark),
-            Span::styled(name.clone(), Style::new().fg(said::color_of(&name))),
+            Span::styled(name.clone(), Style::new().fg(transcript::color_of(&name))),
         ])
     };
     let lines: Vec<_> = room.members.values().take(area.height.into()).map(line).collect();
@@ -150,11 +150,11 @@ fn draw_talk(frame: &mut Frame<'_>, area: Rect, model: &Model, before: Scroll) -
     let height = usize::from(area.height);
     let newest = model.room().and_then(Room::last_seq).unwrap_or_default();
     let came = match model.room().filter(|_| before.lines > 0) {
-        Some(room) => said::lines_after(room, before.newest, width),
+        Some(room) => transcript::lines_after(room, before.newest, width),
         None => 0,
     };
     let below = before.lines + came;
-    let (lines, is_whole) = said::newest(model, width, height + below);
+    let (lines, is_whole) = transcript::newest(model, width, height + below);
     let most = lines.len().saturating_sub(height);
     let below = below.min(most);
     let shown: Vec<_> = lines.into_iter().skip(most - below).take(height).collect();

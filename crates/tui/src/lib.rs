@@ -3,8 +3,8 @@
 //! | module | what |
 //! |---|---|
 //! | [`input`] | what an entered text means |
-//! | [`talk`] | does it: the SDK on one side, the model on the other |
-//! | [`person`] | profiles, blocks and pins |
+//! | [`controller`] | does it: the SDK on one side, the model on the other |
+//! | [`profile`] | profiles, blocks and pins |
 //! | [`model`] | rooms, messages, members, delivery: what there is to show |
 //! | [`screen`], [`terminal`], [`compose`], [`draw`] | full screen: the loop; the terminal itself; the text being written; a frame |
 //! | [`lines`] | one line at a time, some of them commands |
@@ -13,14 +13,14 @@
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod compose;
+mod controller;
 mod draw;
 mod input;
 mod lines;
 mod model;
-mod person;
 mod pipe;
+mod profile;
 mod screen;
-mod talk;
 mod terminal;
 
 use std::io::IsTerminal as _;
@@ -30,8 +30,8 @@ use control_api::discovery::DataDir;
 use time::UtcOffset;
 use wire::UserId;
 
+use self::controller::Controller;
 use self::model::Model;
-use self::talk::Talk;
 
 /// Chat on the local mesh from a terminal
 #[derive(clap::Args, Debug)]
@@ -91,13 +91,16 @@ async fn chat(options: Options, offset: UtcOffset) -> anyhow::Result<()> {
     }
     let is_typed = std::io::stdin().is_terminal();
     let has_commands = options.plain || options.conversation.is_none() || is_typed;
-    let (talk, events) =
-        Talk::start(access.options(&options.user, None, &region), model, options.conversation);
+    let (controller, events) = Controller::start(
+        access.options(&options.user, None, &region),
+        model,
+        options.conversation,
+    );
     if is_typed && std::io::stdout().is_terminal() && !options.plain {
-        screen::run(talk, events).await
+        screen::run(controller, events).await
     } else if has_commands {
-        lines::run(talk, events).await
+        lines::run(controller, events).await
     } else {
-        pipe::run(talk, events).await
+        pipe::run(controller, events).await
     }
 }

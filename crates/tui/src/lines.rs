@@ -6,8 +6,8 @@ use cli_io::out;
 use client::Events;
 use tokio::io::{AsyncBufReadExt as _, BufReader};
 
-use super::model::News;
-use super::talk::{Flow, Talk};
+use super::controller::{Controller, Flow};
+use super::model::OutputLine;
 
 /// After the end of stdin, what is under way gets so long.
 const FINISH: Duration = Duration::from_secs(60);
@@ -20,16 +20,16 @@ const SENDING_MAX: usize = 256;
 ///
 /// # Errors
 /// When anything that was asked for could not be done.
-pub(super) async fn run(mut talk: Talk, mut events: Events) -> anyhow::Result<()> {
+pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     let mut stdin = BufReader::new(tokio::io::stdin()).lines();
     loop {
-        tell(&mut talk)?;
-        talk.seen();
+        tell(&mut controller)?;
+        controller.seen();
         let flow = tokio::select! {
-            Some(event) = events.next() => talk.event(event),
-            outcome = talk.outcome() => talk.settle(outcome),
-            line = stdin.next_line(), if !talk.is_opening() && talk.sending() < SENDING_MAX => match line? {
-                Some(line) => talk.enter(&line),
+            Some(event) = events.next() => controller.event(event),
+            outcome = controller.outcome() => controller.settle(outcome),
+            line = stdin.next_line(), if !controller.is_opening() && controller.sending() < SENDING_MAX => match line? {
+                Some(line) => controller.enter(&line),
                 None => break,
             },
         };
@@ -37,34 +37,34 @@ pub(super) async fn run(mut talk: Talk, mut events: Events) -> anyhow::Result<()
             break;
         }
     }
-    let finished = tokio::time::timeout(FINISH, finish(&mut talk, &mut events)).await;
-    talk.close().await;
+    let finished = tokio::time::timeout(FINISH, finish(&mut controller, &mut events)).await;
+    controller.close().await;
     match finished {
         Ok(told) => told?,
         Err(_) => anyhow::bail!("not everything was done within {} s", FINISH.as_secs()),
     }
-    talk.judge()
+    controller.judge()
 }
 
 /// Until nothing is under way and nobody says anything.
 ///
 /// # Errors
 /// When stdout cannot be written.
-pub(super) async fn finish(talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+pub(super) async fn finish(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
     let mut quiet = false;
     loop {
-        tell(talk)?;
-        if talk.is_idle() && quiet {
+        tell(controller)?;
+        if controller.is_idle() && quiet {
             return Ok(());
         }
         tokio::select! {
-            outcome = talk.outcome() => { talk.settle(outcome); }
+            outcome = controller.outcome() => { controller.settle(outcome); }
             Some(event) = events.next() => {
-                if talk.event(event) != Flow::On {
-                    return tell(talk);
+                if controller.event(event) != Flow::On {
+                    return tell(controller);
                 }
             }
-            () = tokio::time::sleep(LINGER), if talk.is_idle() => quiet = true,
+            () = tokio::time::sleep(LINGER), if controller.is_idle() => quiet = true,
         }
     }
 }
@@ -73,20 +73,20 @@ pub(super) async fn finish(talk: &mut Talk, events: &mut Events) -> anyhow::Resu
 ///
 /// # Errors
 /// When stdout cannot be written.
-pub(super) fn tell(talk: &mut Talk) -> anyhow::Result<()> {
+pub(super) fn tell(controller: &mut Controller) -> anyhow::Result<()> {
     // Further lines of a message are indented: none can pass for a message of somebody else.
     let indented = |body: String| body.replace('\n', "\n      ");
-    for news in talk.model.news() {
+    for news in controller.model.news() {
         match news {
-            News::Message { room, time, sender, body } => {
+            OutputLine::Message { room, time, sender, body } => {
                 let room = room.map(|room| format!("[{room}] ")).unwrap_or_default();
                 out::line(format_args!("{room}{time} <{sender}> {}", indented(body)))?;
             }
-            News::Delivered { seq, time, body, durability } => {
+            OutputLine::Delivered { seq, time, body, durability } => {
                 let body = indented(body);
                 out::line(format_args!("{time} <you> {body}  \u{2713} {seq} {durability}"))?;
             }
-            News::Aside(text) => out::line(format_args!("* {text}"))?,
+            OutputLine::Aside(text) => out::line(format_args!("* {text}"))?,
         }
     }
     Ok(())

@@ -5,7 +5,7 @@
 //! | [`members`] | which rooms there are, and who is in them |
 //! | [`messages`] | what was said, and what became of one's own |
 //! | [`receipts`] | who has read what |
-//! | [`agreements`] | what its members agree on, and what they have pinned |
+//! | [`settings`] | what its members agree on, and what they have pinned |
 //! | [`presence`] | who is there |
 //! | [`amendments`] | edits, deletions, reactions, and who writes |
 //! | [`files`], [`search`], [`bell`] | attachments; hits; when to ring |
@@ -13,7 +13,6 @@
 //! Something else that is shown of a room is a file beside these: its part of [`Room`], and the
 //! methods of [`Model`] that change it.
 
-mod agreements;
 mod amendments;
 mod bell;
 mod files;
@@ -22,18 +21,19 @@ mod messages;
 mod presence;
 mod receipts;
 mod search;
+mod settings;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Instant;
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use time::{OffsetDateTime, UtcOffset};
 use wire::client::event::{MemberPayload, PresenceState};
 use wire::{ConversationId, Durability, TenantId, UserId};
 
 pub(super) use self::files::with_files;
-pub(super) use self::messages::{Delivery, Pending, Shown};
-pub(super) use self::receipts::{Reading, Tick};
+pub(super) use self::messages::{Delivery, DisplayedMessage, Pending};
+pub(super) use self::receipts::{ReadState, ReceiptStatus};
 
 /// Lines about this and that kept of one room, and of none.
 const ASIDES_MAX: usize = 200;
@@ -54,7 +54,7 @@ pub(super) struct Model {
     pub(super) transfer: Option<String>,
     pub(super) bell: bell::Bell,
     /// What happened since it was last taken, for those who show one line at a time.
-    news: VecDeque<News>,
+    news: VecDeque<OutputLine>,
     /// Who is there, of those in the room that is open and of those with whom the user talks alone.
     presences: BTreeMap<String, PresenceState>,
 }
@@ -79,7 +79,7 @@ pub(super) struct Room {
     epoch: u64,
     pub(super) durability: Durability,
     /// By seq.
-    pub(super) messages: BTreeMap<u64, Shown>,
+    pub(super) messages: BTreeMap<u64, DisplayedMessage>,
     /// One's own that nobody has shown back yet.
     pub(super) pending: Vec<Pending>,
     /// Each after the message of that seq.
@@ -87,7 +87,7 @@ pub(super) struct Room {
     pub(super) unread: u64,
     /// Of what is said before, the user hears nothing while they are in another room.
     muted_until_ms: u64,
-    reading: Reading,
+    reading: ReadState,
     /// What it is about.
     pub(super) topic: Option<String>,
     /// The messages that are pinned.
@@ -100,7 +100,7 @@ pub(super) struct Room {
 
 /// For those who show one line at a time.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum News {
+pub(super) enum OutputLine {
     Message { room: Option<String>, time: String, sender: String, body: String },
     Delivered { seq: u64, time: String, body: String, durability: Durability },
     Aside(String),
@@ -125,7 +125,7 @@ impl Model {
     }
 
     /// What happened since the last call.
-    pub(super) fn news(&mut self) -> impl Iterator<Item = News> + use<> {
+    pub(super) fn news(&mut self) -> impl Iterator<Item = OutputLine> + use<> {
         std::mem::take(&mut self.news).into_iter()
     }
 
@@ -152,24 +152,24 @@ impl Model {
 
     pub(super) fn connected(&mut self, region: &str) {
         let again = matches!(self.link, Link::Down { .. });
-        let region = harmless(region);
+        let region = sanitize(region);
         if again {
             self.aside(format!("connected again, to {region}"));
         } else if matches!(self.link, Link::Connecting) {
-            self.aside(format!("connected to {region} as {}", harmless(self.me.as_str())));
+            self.aside(format!("connected to {region} as {}", sanitize(self.me.as_str())));
         }
         self.link = Link::Up { region };
     }
 
     pub(super) fn disconnected(&mut self, why: &str) {
-        let why = harmless(why);
+        let why = sanitize(why);
         self.aside(format!("connection lost ({why}); looking for another edge"));
         self.link = Link::Down { why };
     }
 
     /// A line about this and that, where the user looks.
     pub(super) fn aside(&mut self, text: String) {
-        self.news.push_back(News::Aside(text.clone()));
+        self.news.push_back(OutputLine::Aside(text.clone()));
         match self.current {
             Some(n) => self.rooms[n].aside(text),
             None => push_bounded(&mut self.asides, text, ASIDES_MAX),

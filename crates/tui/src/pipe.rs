@@ -15,8 +15,8 @@ use tokio::io::{AsyncBufReadExt as _, AsyncRead, AsyncReadExt as _, BufReader, S
 use tokio::time::{Instant, sleep_until, timeout};
 use wire::limits;
 
+use super::controller::{Controller, Flow, SLOWED};
 use super::lines::{finish, tell};
-use super::talk::{Flow, SLOWED, Talk};
 
 /// Given up when the mesh acknowledges nothing for so long. A lost region is back within seconds.
 const STALL_MAX: Duration = Duration::from_secs(120);
@@ -28,32 +28,32 @@ const LAST_LINE: Duration = Duration::from_secs(2);
 /// # Errors
 /// When a line is no message or is not acknowledged, or a signal ends it. The error says which lines
 /// are sent.
-pub(super) async fn run(mut talk: Talk, mut events: Events) -> anyhow::Result<()> {
+pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     // SIGHUP keeps its meaning: `nohup` has switched it off.
     let mut interrupts = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
     let mut pipe = Pipe::new();
     let sent = tokio::select! {
-        sent = pipe.send(&mut talk, &mut events) => sent,
+        sent = pipe.send(&mut controller, &mut events) => sent,
         interrupted = interrupts.next() => Err(interrupted.into()),
     };
-    if sent.is_err() && talk.sending() > 0 {
+    if sent.is_err() && controller.sending() > 0 {
         // Its outcome decides where to go on. The one signal was enough to wait no longer than this.
-        let _ = timeout(LAST_LINE, pipe.settle(&mut talk, &mut events)).await;
+        let _ = timeout(LAST_LINE, pipe.settle(&mut controller, &mut events)).await;
     }
     pipe.ear.progress.finish_and_clear();
-    talk.close().await;
-    sent.map_err(|error| error.context(pipe.how_far(talk.sending() > 0)))
+    controller.close().await;
+    sent.map_err(|error| error.context(pipe.how_far(controller.sending() > 0)))
 }
 
 struct Pipe {
     lines: Lines<Stdin>,
     /// The last line that is acknowledged or empty, from 1.
     done: u64,
-    ear: Ear,
+    ear: EventReporter,
 }
 
 /// Hears what the mesh says, and tells it.
-struct Ear {
+struct EventReporter {
     slowed: bool,
     progress: ProgressBar,
 }
@@ -61,35 +61,43 @@ struct Ear {
 impl Pipe {
     fn new() -> Self {
         let lines = Lines::new(tokio::io::stdin());
-        Self { lines, done: 0, ear: Ear { slowed: false, progress: progress() } }
+        Self { lines, done: 0, ear: EventReporter { slowed: false, progress: progress() } }
     }
 
-    async fn send(&mut self, talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+    async fn send(
+        &mut self,
+        controller: &mut Controller,
+        events: &mut Events,
+    ) -> anyhow::Result<()> {
         loop {
-            self.settle(talk, events).await?;
+            self.settle(controller, events).await?;
             let line = tokio::select! {
                 line = self.lines.next() => line?,
                 // Others talk while the pipe is silent.
-                flow = self.ear.listen(talk, events) => match flow? {
+                flow = self.ear.listen(controller, events) => match flow? {
                     Flow::On => continue,
-                    Flow::Quit | Flow::ShutOut => return talk.judge(),
+                    Flow::Quit | Flow::Rejected => return controller.judge(),
                 },
             };
             match line {
                 Some(line) if line.trim().is_empty() => {}
-                Some(line) => talk.say(line),
-                None => return finish(talk, events).await.and_then(|()| talk.judge()),
+                Some(line) => controller.say(line),
+                None => return finish(controller, events).await.and_then(|()| controller.judge()),
             }
         }
     }
 
     /// Until the conversation is open and the line on its way has its outcome.
-    async fn settle(&mut self, talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+    async fn settle(
+        &mut self,
+        controller: &mut Controller,
+        events: &mut Events,
+    ) -> anyhow::Result<()> {
         let given_up = Instant::now() + STALL_MAX;
-        while talk.is_opening() || talk.sending() > 0 {
+        while controller.is_opening() || controller.sending() > 0 {
             tokio::select! {
-                flow = self.ear.listen(talk, events) => if flow? != Flow::On {
-                    return talk.judge();
+                flow = self.ear.listen(controller, events) => if flow? != Flow::On {
+                    return controller.judge();
                 },
                 () = sleep_until(given_up) => anyhow::bail!(
                     "the mesh has acknowledged nothing for {} s",
@@ -97,7 +105,7 @@ impl Pipe {
                 ),
             }
         }
-        talk.judge()?;
+        controller.judge()?;
         self.done = self.lines.number;
         self.ear.progress.set_position(self.lines.bytes);
         self.ear.progress.set_message(format!("{} lines sent", self.done));
@@ -118,11 +126,15 @@ impl Pipe {
     }
 }
 
-impl Ear {
+impl EventReporter {
     /// Takes in one thing that happens. Cancel safe.
-    async fn listen(&mut self, talk: &mut Talk, events: &mut Events) -> anyhow::Result<Flow> {
+    async fn listen(
+        &mut self,
+        controller: &mut Controller,
+        events: &mut Events,
+    ) -> anyhow::Result<Flow> {
         let flow = tokio::select! {
-            outcome = talk.outcome() => talk.settle(outcome),
+            outcome = controller.outcome() => controller.settle(outcome),
             Some(event) = events.next() => match event {
                 Event::RateLimited { .. } => {
                     if !std::mem::replace(&mut self.slowed, true) {
@@ -130,10 +142,10 @@ impl Ear {
                     }
                     Flow::On
                 }
-                event => talk.event(event),
+                event => controller.event(event),
             },
         };
-        self.progress.suspend(|| tell(talk))?;
+        self.progress.suspend(|| tell(controller))?;
         Ok(flow)
     }
 }

@@ -10,8 +10,8 @@ use crossterm::event::{Event as Input, KeyCode, KeyEvent, KeyEventKind, KeyModif
 use wire::ConversationId;
 
 use super::compose::Composer;
+use super::controller::{Controller, Flow};
 use super::draw::{self, Scroll};
-use super::talk::{Flow, Talk};
 use super::terminal::{Screen, hangup, keys};
 
 /// Events and keys that are handled before the next frame: a burst is drawn once, and a stream that
@@ -31,76 +31,80 @@ struct View {
 /// # Errors
 /// When the terminal cannot be used or is gone, a signal ends the program, the mesh shuts the user
 /// out, or what was sent last is not acknowledged.
-pub(super) async fn run(mut talk: Talk, mut events: Events) -> anyhow::Result<()> {
+pub(super) async fn run(mut controller: Controller, mut events: Events) -> anyhow::Result<()> {
     // Listens first: a signal that comes while the terminal is taken would leave it so.
     let all = [Interrupted::Interrupt, Interrupted::Terminate, Interrupted::Hangup];
     let mut interrupts = Interrupts::listen(&all)?;
     let mut screen = Screen::take()?;
     let left = tokio::select! {
-        left = show(&mut screen, &mut talk, &mut events) => left,
+        left = show(&mut screen, &mut controller, &mut events) => left,
         interrupted = interrupts.next() => Err(interrupted.into()),
     };
     drop(screen);
     let outcome = match left {
         Ok(()) => tokio::select! {
-            sent = send_rest(&mut talk, &mut events) => sent,
+            sent = send_rest(&mut controller, &mut events) => sent,
             interrupted = interrupts.next() => Err(interrupted.into()),
         },
         Err(error) => Err(error),
     };
-    talk.close().await;
+    controller.close().await;
     outcome
 }
 
 /// Waits for the messages that are on their way. What failed before, the user has seen.
-async fn send_rest(talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
-    talk.forgive();
-    if talk.sending() > 0 {
+async fn send_rest(controller: &mut Controller, events: &mut Events) -> anyhow::Result<()> {
+    controller.forgive();
+    if controller.sending() > 0 {
         out::note("the last messages are on their way; Ctrl-C leaves without them");
     }
-    while talk.sending() > 0 {
+    while controller.sending() > 0 {
         tokio::select! {
-            outcome = talk.outcome() => { talk.settle(outcome); }
-            Some(event) = events.next() => { talk.event(event); }
+            outcome = controller.outcome() => { controller.settle(outcome); }
+            Some(event) = events.next() => { controller.event(event); }
         }
     }
-    talk.judge()
+    controller.judge()
 }
 
-async fn show(screen: &mut Screen, talk: &mut Talk, events: &mut Events) -> anyhow::Result<()> {
+async fn show(
+    screen: &mut Screen,
+    controller: &mut Controller,
+    events: &mut Events,
+) -> anyhow::Result<()> {
     let (mut hangup, mut keys) = (hangup()?, keys());
     let mut view =
         View { composer: Composer::new(), drafts: HashMap::new(), scroll: Scroll::default() };
     loop {
         // The screen shows the model itself.
-        talk.model.news().for_each(drop);
+        controller.model.news().for_each(drop);
         let View { composer, scroll, .. } = &mut view;
-        screen.0.draw(|frame| *scroll = draw::draw(frame, &talk.model, composer, *scroll))?;
-        if std::mem::take(&mut talk.model.bell.is_due) {
+        screen.0.draw(|frame| *scroll = draw::draw(frame, &controller.model, composer, *scroll))?;
+        if std::mem::take(&mut controller.model.bell.is_due) {
             screen.ring()?;
         }
         if scroll.lines == 0 {
-            talk.seen();
+            controller.seen();
         }
         // Nobody says that a member has stopped writing: it is over by itself.
-        let stops_writing = talk.model.writing_until(Instant::now());
+        let stops_writing = controller.model.writing_until(Instant::now());
         let flow = tokio::select! {
             () = over(stops_writing) => Flow::On,
-            Some(event) = events.next() => take(event, talk, events),
-            outcome = talk.outcome() => talk.settle(outcome),
+            Some(event) = events.next() => take(event, controller, events),
+            outcome = controller.outcome() => controller.settle(outcome),
             Some(input) = keys.recv() => {
                 let mut burst = vec![input?];
                 while burst.len() < BURST_MAX && let Ok(input) = keys.try_recv() {
                     burst.push(input?);
                 }
-                view.take(burst, talk)
+                view.take(burst, controller)
             }
             _ = &mut hangup => return Err(Interrupted::Hangup.into()),
         };
         match flow {
             Flow::On => {}
             Flow::Quit => return Ok(()),
-            Flow::ShutOut => return talk.judge(),
+            Flow::Rejected => return controller.judge(),
         }
     }
 }
@@ -114,21 +118,21 @@ async fn over(at: Option<Instant>) {
 }
 
 /// An event, and those that are there already.
-fn take(event: Event, talk: &mut Talk, events: &mut Events) -> Flow {
-    let mut flow = talk.event(event);
+fn take(event: Event, controller: &mut Controller, events: &mut Events) -> Flow {
+    let mut flow = controller.event(event);
     for _ in 0..BURST_MAX {
         if flow != Flow::On {
             break;
         }
         let Some(event) = events.try_next() else { break };
-        flow = talk.event(event);
+        flow = controller.event(event);
     }
     flow
 }
 
 impl View {
     /// Handles what was typed since the last frame, until the user leaves.
-    fn take(&mut self, burst: Vec<Input>, talk: &mut Talk) -> Flow {
+    fn take(&mut self, burst: Vec<Input>, controller: &mut Controller) -> Flow {
         // Characters that follow each other are inserted at once: a terminal that does not mark what
         // is pasted sends thousands.
         let mut typed = String::new();
@@ -139,17 +143,17 @@ impl View {
                 typed.push(c);
                 continue;
             }
-            self.write(&std::mem::take(&mut typed), talk);
+            self.write(&std::mem::take(&mut typed), controller);
             let flow = match input {
                 Input::Key(key) if key.kind != KeyEventKind::Release => {
-                    let before = open_room(talk);
-                    let flow = self.press(key, talk);
-                    self.moved(before, open_room(talk));
+                    let before = open_room(controller);
+                    let flow = self.press(key, controller);
+                    self.moved(before, open_room(controller));
                     flow
                 }
                 Input::Paste(text) => {
                     if let Err(error) = self.composer.paste(&text) {
-                        talk.model.aside(format!("not pasted: {error}"));
+                        controller.model.aside(format!("not pasted: {error}"));
                     }
                     Flow::On
                 }
@@ -160,8 +164,8 @@ impl View {
                 return flow;
             }
         }
-        self.write(&typed, talk);
-        talk.writes(!self.composer.is_empty());
+        self.write(&typed, controller);
+        controller.writes(!self.composer.is_empty());
         Flow::On
     }
 
@@ -176,32 +180,35 @@ impl View {
         }
     }
 
-    fn write(&mut self, typed: &str, talk: &mut Talk) {
+    fn write(&mut self, typed: &str, controller: &mut Controller) {
         if typed.is_empty() {
             return;
         }
         if let Err(error) = self.composer.insert(typed) {
-            talk.model.aside(format!("not written: {error}"));
+            controller.model.aside(format!("not written: {error}"));
         }
     }
 
-    fn press(&mut self, key: KeyEvent, talk: &mut Talk) -> Flow {
+    fn press(&mut self, key: KeyEvent, controller: &mut Controller) -> Flow {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
         let newline = key.modifiers.intersects(KeyModifiers::ALT | KeyModifiers::SHIFT);
         match key.code {
             KeyCode::Char('c') if control => return Flow::Quit,
             KeyCode::Char('d') if control && self.composer.is_empty() => return Flow::Quit,
-            KeyCode::Char('n') if control => self.turn(talk, 1),
-            KeyCode::Char('p') if control => self.turn(talk, -1),
-            KeyCode::Char('j') if control => self.write("\n", talk),
-            KeyCode::Enter if newline => self.write("\n", talk),
-            KeyCode::Tab => self.turn(talk, 1),
-            KeyCode::BackTab => self.turn(talk, -1),
+            KeyCode::Char('n') if control => self.turn(controller, 1),
+            KeyCode::Char('p') if control => self.turn(controller, -1),
+            KeyCode::Char('j') if control => self.write("\n", controller),
+            KeyCode::Enter if newline => self.write("\n", controller),
+            KeyCode::Tab => self.turn(controller, 1),
+            KeyCode::BackTab => self.turn(controller, -1),
             KeyCode::PageUp => {
-                let more =
-                    talk.model.room().and_then(|room| room.first_seq()).is_some_and(|seq| seq > 1);
+                let more = controller
+                    .model
+                    .room()
+                    .and_then(|room| room.first_seq())
+                    .is_some_and(|seq| seq > 1);
                 if self.scroll.is_top && more {
-                    talk.older();
+                    controller.older();
                 }
                 self.scroll.lines += self.scroll.page;
             }
@@ -210,7 +217,7 @@ impl View {
             }
             KeyCode::Enter => {
                 self.scroll.lines = 0;
-                return talk.enter(&self.composer.enter());
+                return controller.enter(&self.composer.enter());
             }
             _ => self.composer.press(key),
         }
@@ -218,18 +225,18 @@ impl View {
     }
 
     /// To the next room, or the one before.
-    fn turn(&mut self, talk: &mut Talk, by: isize) {
-        let rooms = talk.model.rooms.len() as isize;
+    fn turn(&mut self, controller: &mut Controller, by: isize) {
+        let rooms = controller.model.rooms.len() as isize;
         if rooms > 0 {
-            let now = talk.model.current.map_or(if by > 0 { -1 } else { 0 }, |n| n as isize);
-            talk.go((now + by).rem_euclid(rooms) as usize);
+            let now = controller.model.current.map_or(if by > 0 { -1 } else { 0 }, |n| n as isize);
+            controller.go((now + by).rem_euclid(rooms) as usize);
             self.scroll = Scroll::default();
         }
     }
 }
 
-fn open_room(talk: &Talk) -> Option<ConversationId> {
-    talk.model.room().map(|room| room.id)
+fn open_room(controller: &Controller) -> Option<ConversationId> {
+    controller.model.room().map(|room| room.id)
 }
 
 /// What a key writes.

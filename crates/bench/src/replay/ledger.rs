@@ -46,7 +46,7 @@ struct Inner {
 }
 
 /// How far it is.
-pub(super) struct Now {
+pub(super) struct Snapshot {
     pub(super) planned: u64,
     pub(super) acked: u64,
     delivered: u64,
@@ -55,7 +55,7 @@ pub(super) struct Now {
     still_s: u64,
 }
 
-impl fmt::Display for Now {
+impl fmt::Display for Snapshot {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { planned, delivered, watchers, reconnects, still_s, .. } = self;
         write!(f, "{delivered}/{} seen by {watchers} watchers", planned * watchers)?;
@@ -243,7 +243,7 @@ impl Ledger {
         while self.still() < self.quiet_timeout {
             tokio::time::sleep(Duration::from_millis(250)).await;
         }
-        let Now { planned, acked, .. } = self.now();
+        let Snapshot { planned, acked, .. } = self.now();
         let trouble = self
             .lock()
             .troubles
@@ -256,8 +256,8 @@ impl Ledger {
         )
     }
 
-    pub(super) fn now(&self) -> Now {
-        Now {
+    pub(super) fn now(&self) -> Snapshot {
+        Snapshot {
             planned: self.plan.sends.len() as u64,
             acked: self.acked.load(Relaxed),
             delivered: self.delivered.load(Relaxed),

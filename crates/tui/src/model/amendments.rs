@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use wire::ConversationId;
 use wire::client::event::{
     DeletedPayload, EditedPayload, MessagePayload, ReactionPayload, TypingPayload, TypingState,
 };
 
-use super::{Model, News, with_files};
+use super::{Model, OutputLine, with_files};
 
 /// Kinds of reactions shown of one message.
 const REACTIONS_SHOWN: usize = 8;
@@ -31,7 +31,7 @@ impl Amendments {
         Self {
             is_edited: message.edited_ts_ms.is_some(),
             is_deleted: message.deleted,
-            reactions: reactions.map(|entry| (harmless(&entry.emoji), entry.count)).collect(),
+            reactions: reactions.map(|entry| (sanitize(&entry.emoji), entry.count)).collect(),
         }
     }
 
@@ -58,7 +58,7 @@ impl Model {
     pub(in super::super) fn edited(&mut self, id: ConversationId, edit: &EditedPayload) {
         let shown = self.room_mut(id).and_then(|room| room.messages.get(&edit.seq));
         let body = with_files(&edit.content.body, shown.map_or(&[], |shown| &shown.files));
-        let who = harmless(&edit.sender);
+        let who = sanitize(&edit.sender);
         self.amend(id, edit.seq, format!("{who} edited message {}: {body}", edit.seq), |shown| {
             shown.0.clone_from(&body);
             shown.1.is_edited = true;
@@ -70,7 +70,7 @@ impl Model {
         if let Some((room, pins)) = self.room_mut(id).zip(deletion.pins.as_ref()) {
             room.pins.clone_from(pins);
         }
-        let who = harmless(&deletion.sender);
+        let who = sanitize(&deletion.sender);
         self.amend(id, deletion.seq, format!("{who} deleted message {}", deletion.seq), |shown| {
             shown.0.clear();
             *shown.1 = Amendments { is_deleted: true, ..Amendments::default() };
@@ -80,7 +80,7 @@ impl Model {
     /// A user reacts, or no longer does.
     pub(in super::super) fn reacted(&mut self, id: ConversationId, reaction: &ReactionPayload) {
         let ReactionPayload { seq, sender, emoji, active, count, .. } = reaction;
-        let (who, emoji) = (harmless(sender), harmless(emoji));
+        let (who, emoji) = (sanitize(sender), sanitize(emoji));
         let what = if *active { "reacts to" } else { "no longer reacts to" };
         self.amend(id, *seq, format!("{who} {what} message {seq}: {emoji}"), |shown| {
             if *count == 0 {
@@ -105,7 +105,7 @@ impl Model {
         if let Some(shown) = room.messages.get_mut(&seq) {
             change((&mut shown.body, &mut shown.amendments));
         }
-        self.news.push_back(News::Aside(format!("{place}{news}")));
+        self.news.push_back(OutputLine::Aside(format!("{place}{news}")));
     }
 
     /// A member writes, or has stopped.
@@ -117,7 +117,7 @@ impl Model {
     ) {
         let Some(room) = self.room_mut(id) else { return };
         room.writers.retain(|_, until| *until > now);
-        let who = harmless(&typing.user_id);
+        let who = sanitize(&typing.user_id);
         if typing.state == TypingState::Stop {
             room.writers.remove(&who);
         } else if room.writers.len() < WRITERS_MAX {

@@ -1,14 +1,14 @@
 //! The files of messages, and the one that is being transferred.
 
-use cli_io::text::{harmless, harmless_lines};
+use cli_io::text::{sanitize, sanitize_lines};
 use indicatif::DecimalBytes;
 use wire::client::AttachmentPayload;
 
-use super::{Model, News, Room};
+use super::{Model, OutputLine, Room};
 
 impl Model {
     pub(in super::super) fn progressed(&mut self, words: String) {
-        self.news.push_back(News::Aside(words.clone()));
+        self.news.push_back(OutputLine::Aside(words.clone()));
         self.transfer = Some(words);
     }
 }
@@ -25,9 +25,9 @@ impl Room {
 /// A text and a line for each file, harmless to a terminal.
 pub(in super::super) fn with_files(body: &str, files: &[AttachmentPayload]) -> String {
     let files = files.iter().map(|file| {
-        let name = harmless(file.name.as_deref().unwrap_or_default());
+        let name = sanitize(file.name.as_deref().unwrap_or_default());
         format!("[file {name}, {}; /save]", DecimalBytes(file.bytes.unwrap_or_default()))
     });
-    let text = (!body.is_empty()).then(|| harmless_lines(body));
+    let text = (!body.is_empty()).then(|| sanitize_lines(body));
     text.into_iter().chain(files).collect::<Vec<_>>().join("\n")
 }

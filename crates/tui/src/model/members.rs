@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use wire::client::event::{
     AddedPayload, GroupPayload, JoinedPayload, MemberPayload, UpdatedPayload,
 };
@@ -10,11 +10,11 @@ use wire::client::http::InboxEntry;
 use wire::client::person::ConversationSettingsPayload;
 use wire::{ConversationId, ConversationKind};
 
-use super::{Model, News, Reading, Room};
+use super::{Model, OutputLine, ReadState, Room};
 
 /// What the direct conversation with a user is called.
 pub(super) fn title_with(user: &str) -> String {
-    format!("@{}", harmless(user))
+    format!("@{}", sanitize(user))
 }
 
 impl Model {
@@ -27,7 +27,7 @@ impl Model {
             let other = group.members.iter().find(|member| member.user_id != me);
             room.title = title_with(other.map_or(me, |member| member.user_id.as_str()));
         }
-        room.acting_region = harmless(&group.acting_region);
+        room.acting_region = sanitize(&group.acting_region);
         room.epoch = room.epoch.max(group.epoch);
         room.durability = group.durability;
         room.member_count = group.member_count;
@@ -59,7 +59,7 @@ impl Model {
         }
         let title = match (kind, name) {
             (ConversationKind::Direct, _) => "@…".to_owned(),
-            (_, Some(name)) => format!("#{}", harmless(name)),
+            (_, Some(name)) => format!("#{}", sanitize(name)),
             (_, None) => "#…".to_owned(),
         };
         self.rooms.push(Room {
@@ -75,7 +75,7 @@ impl Model {
             asides: VecDeque::new(),
             unread: 0,
             muted_until_ms: 0,
-            reading: Reading::default(),
+            reading: ReadState::default(),
             topic: None,
             pins: Vec::new(),
             writers: BTreeMap::new(),
@@ -88,7 +88,7 @@ impl Model {
     pub(in super::super) fn joined(&mut self, joined: &JoinedPayload) -> usize {
         let n = self.place(joined.conversation_id, joined.kind, joined.name.as_deref());
         let room = &mut self.rooms[n];
-        room.acting_region = harmless(&joined.acting_region);
+        room.acting_region = sanitize(&joined.acting_region);
         room.epoch = room.epoch.max(joined.epoch);
         room.member_count = joined.member_count;
         room.agreed(&joined.settings);
@@ -101,7 +101,7 @@ impl Model {
         room.epoch = room.epoch.max(update.epoch);
         room.member_count = update.member_count.unwrap_or(room.member_count);
         if let Some(region) = &update.acting_region {
-            room.acting_region = harmless(region);
+            room.acting_region = sanitize(region);
         }
         for AddedPayload { user_id, role } in &update.added {
             let joined_seq = room.last_seq().unwrap_or(0) + 1;
@@ -120,11 +120,11 @@ impl Model {
         let mut told = room.agree(update);
         let came = update.added.iter().map(|added| format!("+{}", added.user_id));
         let went = update.removed.iter().map(|user| format!("-{user}"));
-        let changed = harmless(&came.chain(went).collect::<Vec<_>>().join(" "));
+        let changed = sanitize(&came.chain(went).collect::<Vec<_>>().join(" "));
         told.extend((!changed.is_empty()).then_some(changed));
         let told: Vec<String> = told.iter().map(|words| format!("{title}: {words}")).collect();
         told.iter().for_each(|text| room.aside(text.clone()));
-        self.news.extend(told.into_iter().map(News::Aside));
+        self.news.extend(told.into_iter().map(OutputLine::Aside));
     }
 
     /// What the user wants of a room, perhaps said on another device.

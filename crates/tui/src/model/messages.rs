@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use cli_io::text::{harmless, harmless_lines};
+use cli_io::text::{sanitize, sanitize_lines};
 use client::Ack;
 use wire::client::AttachmentPayload;
 use wire::client::event::MessagePayload;
@@ -11,13 +11,13 @@ use wire::{ClientMsgId, ConversationId, ConversationKind, Durability, MessageId}
 
 use super::amendments::Amendments;
 use super::members::title_with;
-use super::{Model, News, with_files};
+use super::{Model, OutputLine, with_files};
 
 /// Messages kept of one room.
 const MESSAGES_MAX: usize = 5_000;
 
 /// A message in its place.
-pub(in super::super) struct Shown {
+pub(in super::super) struct DisplayedMessage {
     pub(in super::super) sender: String,
     pub(in super::super) time: String,
     /// Its lines, harmless to a terminal.
@@ -76,7 +76,7 @@ impl Model {
         let pending =
             room.pending.iter().position(|pending| pending.message_id == message.message_id);
         let pending = pending.map(|at| room.pending.remove(at));
-        let shown = Shown {
+        let shown = DisplayedMessage {
             sender: sender_of(message),
             files: message.content.attachments.clone(),
             time,
@@ -100,12 +100,18 @@ impl Model {
             let parts = parts.into_iter().flatten().filter(|part| !part.is_empty());
             let body = parts.collect::<Vec<_>>().join(" ");
             self.news.push_back(match pending {
-                Some(_) => {
-                    News::Delivered { seq: message.seq, time, body, durability: room.durability }
-                }
-                None => {
-                    News::Message { room: (!here).then(|| room.title.clone()), time, sender, body }
-                }
+                Some(_) => OutputLine::Delivered {
+                    seq: message.seq,
+                    time,
+                    body,
+                    durability: room.durability,
+                },
+                None => OutputLine::Message {
+                    room: (!here).then(|| room.title.clone()),
+                    time,
+                    sender,
+                    body,
+                },
             });
         }
         room.messages.insert(message.seq, shown);
@@ -121,7 +127,7 @@ impl Model {
     /// Tells what was said in a thread.
     pub(in super::super) fn thread(&mut self, page: &HistoryResponse) {
         for message in &page.messages {
-            let (time, sender) = (self.clock(message.ts_ms), harmless(&message.sender));
+            let (time, sender) = (self.clock(message.ts_ms), sanitize(&message.sender));
             let begins = if message.content.thread.is_none() { "thread" } else { "     ↳" };
             self.aside(format!("{begins} {time} {sender}: {}", body_of(message)));
         }
@@ -151,7 +157,7 @@ impl Model {
         let message_id = MessageId::derive(&id, &self.me, client_msg_id).to_string();
         let pending = Pending {
             message_id: message_id.clone(),
-            body: harmless_lines(body),
+            body: sanitize_lines(body),
             state: Delivery::Sending,
         };
         if let Some(room) = self.room_mut(id) {
@@ -177,7 +183,7 @@ impl Model {
                 let pending = &mut room.pending[at];
                 let (seq, durability) = (ack.seq, ack.durability);
                 pending.state = Delivery::Durable { seq, durability };
-                self.news.push_back(News::Delivered {
+                self.news.push_back(OutputLine::Delivered {
                     seq,
                     time,
                     body: pending.body.clone(),
@@ -185,10 +191,10 @@ impl Model {
                 });
             }
             Err(why) => {
-                let body = harmless(&room.pending.remove(at).body);
-                let text = format!("✗ not sent: {body} ({})", harmless(&why));
+                let body = sanitize(&room.pending.remove(at).body);
+                let text = format!("✗ not sent: {body} ({})", sanitize(&why));
                 room.aside(text.clone());
-                self.news.push_back(News::Aside(text));
+                self.news.push_back(OutputLine::Aside(text));
             }
         }
     }
@@ -196,13 +202,13 @@ impl Model {
 
 /// A hook chooses its name freely, so the mark comes first.
 pub(super) fn sender_of(message: &MessagePayload) -> String {
-    let name = harmless(message.username.as_ref().unwrap_or(&message.sender));
+    let name = sanitize(message.username.as_ref().unwrap_or(&message.sender));
     if message.bot { format!("[bot] {name}") } else { name }
 }
 
 pub(super) fn body_of(message: &MessagePayload) -> String {
     match &message.body_kind {
-        Some(kind) => format!("({} message)", harmless(kind)),
+        Some(kind) => format!("({} message)", sanitize(kind)),
         None => with_files(&message.content.body, &message.content.attachments),
     }
 }

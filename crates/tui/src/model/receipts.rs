@@ -10,7 +10,7 @@ use super::{Model, Room};
 
 /// How far the members of a room are.
 #[derive(Default)]
-pub(in super::super) struct Reading {
+pub(in super::super) struct ReadState {
     /// All up to it the user has read, on whatever device.
     own: u64,
     others: BTreeMap<String, Cursors>,
@@ -24,7 +24,7 @@ struct Cursors {
 
 /// What became of a message that is durable.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(in super::super) enum Tick {
+pub(in super::super) enum ReceiptStatus {
     /// Nobody else has it yet.
     Sent,
     /// Somebody else's device has got it.
@@ -65,7 +65,7 @@ impl Model {
     }
 }
 
-impl Reading {
+impl ReadState {
     fn raise(&mut self, user: &str, read: u64, delivered: u64) {
         let cursors = self.others.entry(user.to_owned()).or_default();
         cursors.read = cursors.read.max(read);
@@ -83,7 +83,7 @@ impl Room {
     }
 
     /// What became of the user's own message with this seq.
-    pub(in super::super) fn tick(&self, seq: u64) -> Tick {
+    pub(in super::super) fn tick(&self, seq: u64) -> ReceiptStatus {
         let others =
             self.reading.others.iter().filter(|(user, _)| self.members.contains_key(*user));
         let (mut by, mut delivered) = (0, false);
@@ -94,9 +94,9 @@ impl Room {
         // Who came later has not been asked to read it.
         let readers = self.members.values().filter(|member| member.joined_seq <= seq).count();
         match by {
-            0 if delivered => Tick::Delivered,
-            0 => Tick::Sent,
-            by => Tick::Read { by, all: by + 1 >= readers },
+            0 if delivered => ReceiptStatus::Delivered,
+            0 => ReceiptStatus::Sent,
+            by => ReceiptStatus::Read { by, all: by + 1 >= readers },
         }
     }
 }
@@ -132,15 +132,15 @@ mod tests {
         let receipt = |model: &mut Model, user: &str, kind, seq| {
             model.receipt(id, &ReceiptPayload { user_id: user.into(), kind, seq });
         };
-        assert_eq!((model.rooms[n].unread, model.rooms[n].tick(2)), (3, Tick::Sent));
+        assert_eq!((model.rooms[n].unread, model.rooms[n].tick(2)), (3, ReceiptStatus::Sent));
         receipt(&mut model, "bob", ReceiptKind::Delivered, 3);
-        assert_eq!(model.rooms[n].tick(2), Tick::Delivered);
+        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Delivered);
         receipt(&mut model, "bob", ReceiptKind::Read, 2);
         receipt(&mut model, "bob", ReceiptKind::Read, 1);
-        assert_eq!(model.rooms[n].tick(2), Tick::Read { by: 1, all: false });
-        assert_eq!(model.rooms[n].tick(3), Tick::Delivered);
+        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Read { by: 1, all: false });
+        assert_eq!(model.rooms[n].tick(3), ReceiptStatus::Delivered);
         receipt(&mut model, "cem", ReceiptKind::Read, 3);
-        assert_eq!(model.rooms[n].tick(2), Tick::Read { by: 2, all: true });
+        assert_eq!(model.rooms[n].tick(2), ReceiptStatus::Read { by: 2, all: true });
 
         receipt(&mut model, "ann", ReceiptKind::Read, 2);
         assert_eq!(model.rooms[n].unread, 1);

@@ -1,6 +1,6 @@
 //! Hits, and the messages around one.
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use client::http::SearchPage;
 use wire::client::event::MessagePayload;
 
@@ -14,7 +14,7 @@ impl Model {
             let title = room.map_or("", |room| &room.title);
             let day = self.local(hit.ts_ms).map(|at| at.date().to_string()).unwrap_or_default();
             let line = format!("{number}. {title} {day} {}: {}", hit.sender, hit.marked("«", "»"));
-            self.aside(harmless(&line));
+            self.aside(sanitize(&line));
         }
         let end = if page.hits.is_empty() { "nothing was found" } else { "/jump N goes there" };
         let older = if page.next.is_some() { "; add words to reach older hits" } else { "" };

@@ -61,7 +61,7 @@ fn ones_own_message_is_told_once_whichever_comes_first() {
             model.sent(id(1), &message_id, Ok(&ack(1)));
         }
         let told: Vec<_> = model.news().collect();
-        let delivered = News::Delivered {
+        let delivered = OutputLine::Delivered {
             seq: 1,
             time: "12:30".into(),
             body: "hi".into(),
@@ -81,7 +81,7 @@ fn a_message_elsewhere_is_unread_until_the_user_goes_there() {
     assert_eq!(model.rooms[1].unread, 1);
     let told: Vec<_> = model.news().collect();
     assert!(
-        matches!(&told[..], [News::Message { room: Some(room), body, .. }] if room == "#room2" && !body.contains('\x1b'))
+        matches!(&told[..], [OutputLine::Message { room: Some(room), body, .. }] if room == "#room2" && !body.contains('\x1b'))
     );
     let n = model.find("room2").unwrap();
     assert_eq!((Some(n), Some(n)), (model.find("2"), model.find("#room2")));
@@ -97,7 +97,7 @@ fn comings_and_goings_are_told_and_a_room_that_is_left_is_gone() {
         "added": [{"user_id": "cid", "role": "member"}], "member_count": 2});
     model.updated(id(1), &serde_json::from_value(update).unwrap());
     assert_eq!(model.rooms[0].members.keys().collect::<Vec<_>>(), ["ann", "cid"]);
-    assert!(model.news().any(|news| news == News::Aside("#room1: +cid -bob".into())));
+    assert!(model.news().any(|news| news == OutputLine::Aside("#room1: +cid -bob".into())));
     model.left(id(1));
     assert_eq!((model.current, model.rooms.len()), (None, 1));
     model.left(id(1));
@@ -169,7 +169,9 @@ fn what_becomes_of_a_message_is_shown_with_it() {
     model.deleted(id(1), &serde_json::from_value(change(json!({}))).unwrap());
     let shown = &model.rooms[0].messages[&1];
     assert_eq!((shown.body.as_str(), shown.amendments.words()), ("", Some("deleted".into())));
-    assert!(model.news().any(|news| news == News::Aside("bob edited message 1: hello".into())));
+    assert!(
+        model.news().any(|news| news == OutputLine::Aside("bob edited message 1: hello".into()))
+    );
 }
 
 #[test]

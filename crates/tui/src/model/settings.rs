@@ -1,14 +1,14 @@
 //! What the members of a room agree on, and what they have pinned.
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use wire::client::event::{SettingsPayload, UpdatedPayload};
 
-use super::{Room, Shown};
+use super::{DisplayedMessage, Room};
 
 impl Room {
     /// As it is now.
     pub(super) fn agreed(&mut self, settings: &SettingsPayload) {
-        self.topic = settings.topic.as_deref().map(harmless);
+        self.topic = settings.topic.as_deref().map(sanitize);
         self.pins.clone_from(&settings.pins);
     }
 
@@ -16,17 +16,17 @@ impl Room {
     pub(super) fn agree(&mut self, update: &UpdatedPayload) -> Vec<String> {
         let mut words = Vec::new();
         if let Some(name) = &update.name {
-            let title = format!("#{}", harmless(name));
+            let title = format!("#{}", sanitize(name));
             words.push(format!("is now {title}"));
             self.title = title;
         }
         if let Some(topic) = &update.topic {
-            self.topic = (!topic.is_empty()).then(|| harmless(topic));
+            self.topic = (!topic.is_empty()).then(|| sanitize(topic));
             words.push(format!("topic: {}", self.topic.as_deref().unwrap_or("none")));
         }
         if let Some(pins) = &update.pins {
             let known = std::mem::replace(&mut self.pins, pins.clone());
-            let who = harmless(update.by.as_deref().unwrap_or("somebody"));
+            let who = sanitize(update.by.as_deref().unwrap_or("somebody"));
             let (new, gone) = (
                 pins.iter().find(|pin| !known.contains(pin)),
                 known.iter().find(|pin| !pins.contains(pin)),
@@ -39,7 +39,7 @@ impl Room {
 
     /// The number of the last message with this text, of the user alone or of anybody.
     pub(in super::super) fn last_with(&self, text: &str, mine: bool) -> Option<u64> {
-        let is_meant = |shown: &Shown| {
+        let is_meant = |shown: &DisplayedMessage| {
             !shown.amendments.is_deleted()
                 && shown.body.contains(text)
                 && (!mine || shown.delivery.is_some())

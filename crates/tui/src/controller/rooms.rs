@@ -3,9 +3,9 @@
 use wire::client::http::InboxEntry;
 use wire::{ConversationId, ConversationKind};
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 
-impl Talk {
+impl Controller {
     pub(super) fn list_rooms(&mut self) {
         if self.model.rooms.is_empty() {
             self.model.aside("you are in no room yet: /new NAME [USER…] or /direct USER".into());

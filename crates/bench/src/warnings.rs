@@ -16,7 +16,7 @@ const FOREIGN_CPU_MAX: f64 = 0.4;
 const GENERATOR_MEMORY_MAX: f64 = 0.5;
 
 /// Whether the generator kept up.
-pub(super) fn of_generator(load: &str, outcome: &Outcome) -> Option<String> {
+pub(super) fn check_generator(load: &str, outcome: &Outcome) -> Option<String> {
     let late = |quantile, max| outcome.lateness.at(quantile).filter(|ms| *ms > max);
     if let Some(share) = outcome.generator_cpu.filter(|share| *share > GENERATOR_CPU_MAX) {
         let percent = share * 100.0;
@@ -27,7 +27,7 @@ pub(super) fn of_generator(load: &str, outcome: &Outcome) -> Option<String> {
 }
 
 /// Whether everything that was sent was served.
-pub(super) fn of_service(load: &str, outcome: &Outcome) -> Option<String> {
+pub(super) fn check_delivery(load: &str, outcome: &Outcome) -> Option<String> {
     let refused = outcome.refused.iter().map(|(code, count)| format!("{count} refused ({code})"));
     let mut troubles: Vec<_> = refused.collect();
     for (count, what) in [
@@ -43,37 +43,38 @@ pub(super) fn of_service(load: &str, outcome: &Outcome) -> Option<String> {
 
 /// Whether it was the mesh's own limit that ended a rise. It may refuse there, and the generator may
 /// be late on a full machine; but the mesh must live, and the delay must be mostly its own.
-pub(super) fn of_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> Option<String> {
+pub(super) fn check_last_step(load: &str, outcome: &Outcome, bound_ms: f64) -> Option<String> {
     if outcome.closed > 0
         || outcome.complete.len() == 0
         || outcome.refused.contains_key("rate_limited")
     {
-        return of_service(load, outcome);
+        return check_delivery(load, outcome);
     }
     let is_busy = outcome.generator_cpu > Some(GENERATOR_CPU_MAX);
-    of_generator(load, outcome).filter(|_| is_busy || outcome.lateness.p99() > Some(bound_ms / 2.0))
+    check_generator(load, outcome)
+        .filter(|_| is_busy || outcome.lateness.p99() > Some(bound_ms / 2.0))
 }
 
 /// `fewest`: of the row that has the fewest.
-pub(super) fn of_samples(fewest: u64) -> Option<String> {
+pub(super) fn check_sample_count(fewest: u64) -> Option<String> {
     (fewest < SAMPLES_MIN).then(|| {
         format!("too few samples: a row has {fewest}, and needs {SAMPLES_MIN}; raise --seconds or --rate")
     })
 }
 
-pub(super) fn of_control(spread: Option<f64>) -> Option<String> {
+pub(super) fn check_control_spread(spread: Option<f64>) -> Option<String> {
     let percent = spread.filter(|spread| *spread > CONTROL_SPREAD_MAX)? * 100.0;
     Some(format!("the control is unstable: its rounds differ by {percent:.0} %"))
 }
 
-pub(super) fn of_machine(foreign_share: f64) -> Option<String> {
+pub(super) fn check_machine_load(foreign_share: f64) -> Option<String> {
     let percent = foreign_share * 100.0;
     (foreign_share > FOREIGN_CPU_MAX)
         .then(|| format!("the machine is busy: other programs took {percent:.0} % of its CPUs"))
 }
 
 /// KiB: the generator's peak, and the machine's.
-pub(super) fn of_memory(memory: Option<(f64, f64)>) -> Option<String> {
+pub(super) fn check_memory(memory: Option<(f64, f64)>) -> Option<String> {
     let (held, _) = memory.filter(|(held, all)| held / all > GENERATOR_MEMORY_MAX)?;
     Some(format!(
         "the generator took {:.0} MiB, more than half of the machine's memory",
@@ -91,20 +92,20 @@ mod tests {
     fn a_generator_that_is_busy_or_late_is_named() {
         let mut outcome = Outcome { generator_cpu: Some(0.5), ..Outcome::default() };
         (0..98).for_each(|_| outcome.lateness.record(Duration::from_micros(100)));
-        assert_eq!(of_generator("load", &outcome), None);
+        assert_eq!(check_generator("load", &outcome), None);
         (0..2).for_each(|_| outcome.lateness.record(Duration::from_millis(80)));
-        assert!(of_generator("load", &outcome).unwrap().ends_with("80 ms late"));
+        assert!(check_generator("load", &outcome).unwrap().ends_with("80 ms late"));
         let busy = Outcome { generator_cpu: Some(0.97), ..Outcome::default() };
-        assert!(of_generator("load", &busy).unwrap().ends_with("97 % of a core"));
+        assert!(check_generator("load", &busy).unwrap().ends_with("97 % of a core"));
     }
 
     #[test]
     fn sends_that_were_not_served_are_counted_by_kind() {
-        assert_eq!(of_service("load", &Outcome::default()), None);
+        assert_eq!(check_delivery("load", &Outcome::default()), None);
         let refused = [("overloaded".to_owned(), 2)].into();
         let outcome = Outcome { sent: 9, refused, incomplete: 1, ..Outcome::default() };
         let said = "load: of 9 sends, 2 refused (overloaded), 1 never complete";
-        assert_eq!(of_service("load", &outcome).unwrap(), said);
+        assert_eq!(check_delivery("load", &outcome).unwrap(), said);
     }
 
     #[test]
@@ -112,18 +113,22 @@ mod tests {
         let refused = [("overloaded".to_owned(), 2)].into();
         let mut outcome = Outcome { refused, ..Outcome::default() };
         outcome.complete.record(Duration::from_millis(200));
-        assert_eq!(of_last_step("load", &outcome, 100.0), None);
+        assert_eq!(check_last_step("load", &outcome, 100.0), None);
         outcome.lateness.record(Duration::from_millis(60));
-        assert!(of_last_step("load", &outcome, 100.0).unwrap().contains("generator"));
+        assert!(check_last_step("load", &outcome, 100.0).unwrap().contains("generator"));
         outcome.closed = 1;
-        assert!(of_last_step("load", &outcome, 100.0).unwrap().contains("1 sessions closed"));
+        assert!(check_last_step("load", &outcome, 100.0).unwrap().contains("1 sessions closed"));
     }
 
     #[test]
     fn each_bound_is_a_doubt_only_when_it_is_passed() {
-        assert!(of_samples(30).is_none() && of_samples(29).is_some());
-        assert!(of_control(Some(0.3)).is_none() && of_control(Some(0.31)).is_some());
-        assert!(of_machine(0.4).is_none() && of_machine(0.41).is_some());
-        assert!(of_memory(Some((5.0, 10.0))).is_none() && of_memory(Some((6.0, 10.0))).is_some());
+        assert!(check_sample_count(30).is_none() && check_sample_count(29).is_some());
+        assert!(
+            check_control_spread(Some(0.3)).is_none() && check_control_spread(Some(0.31)).is_some()
+        );
+        assert!(check_machine_load(0.4).is_none() && check_machine_load(0.41).is_some());
+        assert!(
+            check_memory(Some((5.0, 10.0))).is_none() && check_memory(Some((6.0, 10.0))).is_some()
+        );
     }
 }

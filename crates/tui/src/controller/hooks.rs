@@ -4,19 +4,20 @@ use client::Http;
 use client::http::Hook;
 use wire::ConversationId;
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 use crate::input::Hooks;
-use crate::person::Told;
+use crate::profile::Notice;
 
-impl Talk {
+impl Controller {
     pub(super) fn hooks(&mut self, command: Hooks) {
-        self.here(|talk, id| {
-            talk.ask(move |http| async move { Outcome::Told(run(&http, id, command).await) });
+        self.here(|controller, id| {
+            controller
+                .ask(move |http| async move { Outcome::Notice(run(&http, id, command).await) });
         });
     }
 }
 
-async fn run(http: &Http, id: ConversationId, command: Hooks) -> Told {
+async fn run(http: &Http, id: ConversationId, command: Hooks) -> Notice {
     Ok(match command {
         Hooks::List => match &http.hooks(id).await?[..] {
             [] => "no hook posts here; /hooks add NAME makes one".to_owned(),

@@ -14,7 +14,7 @@ mod search;
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use client::{Client, Event, Events, Http, HttpError};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -39,7 +39,7 @@ const WRITES_INTERVAL: Duration = Duration::from_secs(3);
 /// Said once.
 pub(super) const SLOWED: &str = "you send more than the mesh takes from one user in a second; the rest follows more slowly, in order";
 
-pub(super) struct Talk {
+pub(super) struct Controller {
     pub(super) model: Model,
     client: Client,
     http: Http,
@@ -70,10 +70,10 @@ pub(super) enum Flow {
     On,
     Quit,
     /// The mesh lets the user in no more.
-    ShutOut,
+    Rejected,
 }
 
-impl Talk {
+impl Controller {
     /// Connects, asks for the inbox, and then opens what is wanted.
     pub(super) fn start(
         options: client::Options,
@@ -82,7 +82,7 @@ impl Talk {
     ) -> (Self, Events) {
         let (client, events) = Client::connect(options);
         let http = client.http().clone();
-        let mut talk = Self {
+        let mut controller = Self {
             model,
             client,
             http,
@@ -97,9 +97,9 @@ impl Talk {
             progress: watch::channel(String::new()),
             failures: Vec::new(),
         };
-        talk.opening += 1;
-        talk.ask(|http| async move { Outcome::Inbox(http.inbox().await) });
-        (talk, events)
+        controller.opening += 1;
+        controller.ask(|http| async move { Outcome::Inbox(http.inbox().await) });
+        (controller, events)
     }
 
     fn ask<F: Future<Output = Outcome> + Send + 'static>(&mut self, what: impl FnOnce(Http) -> F) {
@@ -173,7 +173,7 @@ impl Talk {
     }
 
     fn failed(&mut self, why: String) {
-        let why = harmless(&why);
+        let why = sanitize(&why);
         self.model.aside(why.clone());
         self.failures.push(why);
     }
@@ -216,8 +216,8 @@ impl Talk {
             | Input::Pins
             | Input::Invite(_)
             | Input::Join(_) => self.agree(input),
-            Input::Members => self.here(|talk, id| {
-                talk.ask(move |http| async move { Outcome::Members(http.members(id).await) });
+            Input::Members => self.here(|controller, id| {
+                controller.ask(move |http| async move { Outcome::Members(http.members(id).await) });
             }),
             Input::Name(_)
             | Input::Whois(_)
@@ -263,7 +263,7 @@ impl Talk {
     }
 
     fn send(&mut self, content: MessageContent) {
-        self.here(|talk, id| talk.send_to(id, content));
+        self.here(|controller, id| controller.send_to(id, content));
     }
 
     fn send_to(&mut self, id: ConversationId, content: MessageContent) {
@@ -296,8 +296,8 @@ impl Talk {
     }
 
     fn change(&mut self, change: ChangeMembers) {
-        self.here(|talk, id| {
-            talk.ask(move |http| async move {
+        self.here(|controller, id| {
+            controller.ask(move |http| async move {
                 Outcome::Changed(http.change_members(id, &change).await)
             });
         });
@@ -305,12 +305,12 @@ impl Talk {
 
     /// One page further back.
     pub(super) fn older(&mut self) {
-        self.here(|talk, id| {
-            let before = talk.model.room().and_then(|room| room.first_seq());
+        self.here(|controller, id| {
+            let before = controller.model.room().and_then(|room| room.first_seq());
             if before == Some(1) {
-                return talk.model.aside("nothing was said before".into());
+                return controller.model.aside("nothing was said before".into());
             }
-            talk.ask(move |http| async move {
+            controller.ask(move |http| async move {
                 Outcome::Older(id, http.history(id, before, None, PAGE).await)
             });
         });
@@ -399,11 +399,11 @@ impl Talk {
                 self.model.aside(SLOWED.into());
             }
             Event::Error(error) => {
-                self.model.aside(harmless(&format!("{}: {}", error.code, error.message)))
+                self.model.aside(sanitize(&format!("{}: {}", error.code, error.message)))
             }
             Event::Closed { why } => {
                 self.failed(why);
-                return Flow::ShutOut;
+                return Flow::Rejected;
             }
             _ => {}
         }

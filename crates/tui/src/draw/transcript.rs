@@ -3,7 +3,7 @@
 use ratatui::style::{Color, Modifier, Style};
 use ratatui::text::{Line, Span};
 
-use super::super::model::{Delivery, Model, Room, Shown, Tick};
+use super::super::model::{Delivery, DisplayedMessage, Model, ReceiptStatus, Room};
 use super::dim;
 
 /// The newest lines of the talk, in order: as many as asked for and perhaps a few more. Also whether
@@ -38,12 +38,12 @@ pub(super) fn rows(lines: &[String], width: u16) -> u16 {
 /// Something that stands in the talk.
 enum Block<'a> {
     Aside(&'a str),
-    Said(&'a Shown, Option<Tick>),
+    Said(&'a DisplayedMessage, Option<ReceiptStatus>),
     Mine { body: &'a str, state: Option<&'a Delivery> },
 }
 
 /// A message in its place, and what became of it if it is the user's own.
-fn said<'a>(room: &Room, seq: u64, message: &'a Shown) -> Block<'a> {
+fn said<'a>(room: &Room, seq: u64, message: &'a DisplayedMessage) -> Block<'a> {
     Block::Said(message, message.delivery.map(|_| room.tick(seq)))
 }
 
@@ -78,15 +78,15 @@ impl Block<'_> {
                 lines.map(|line| Line::styled(line, dim())).collect()
             }
             Self::Said(
-                Shown { time, sender, body, delivery, replies_to, amendments, .. },
+                DisplayedMessage { time, sender, body, delivery, replies_to, amendments, .. },
                 tick,
             ) => {
-                let read = matches!(tick, Some(Tick::Read { .. }));
+                let read = matches!(tick, Some(ReceiptStatus::Read { .. }));
                 let delivered = delivery.zip(*tick).map(|(durability, tick)| match tick {
-                    Tick::Sent => format!("✓ {durability}"),
-                    Tick::Delivered => format!("✓✓ {durability}"),
-                    Tick::Read { all: true, .. } => "✓✓ read".to_owned(),
-                    Tick::Read { by, .. } => format!("✓✓ read by {by}"),
+                    ReceiptStatus::Sent => format!("✓ {durability}"),
+                    ReceiptStatus::Delivered => format!("✓✓ {durability}"),
+                    ReceiptStatus::Read { all: true, .. } => "✓✓ read".to_owned(),
+                    ReceiptStatus::Read { by, .. } => format!("✓✓ read by {by}"),
                 });
                 let color = match &delivered {
                     Some(_) if read => Color::Cyan,

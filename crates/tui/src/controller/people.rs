@@ -3,35 +3,35 @@
 use wire::client::event::{MemberPayload, PresenceState};
 use wire::client::request::PresenceChoice;
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 use crate::input::Input;
-use crate::person;
+use crate::profile;
 
-impl Talk {
+impl Controller {
     /// Does what is about people and not about a conversation.
     pub(super) fn about_people(&mut self, input: Input) {
         match input {
             Input::Name(name) => {
-                self.ask(|http| async { Outcome::Told(person::name(http, name).await) })
+                self.ask(|http| async { Outcome::Notice(profile::name(http, name).await) })
             }
             Input::Whois(user) => {
-                self.ask(|http| async { Outcome::Told(person::whois(http, user).await) });
+                self.ask(|http| async { Outcome::Notice(profile::whois(http, user).await) });
             }
             Input::Find(begins) => {
-                self.ask(|http| async { Outcome::Told(person::find(http, begins).await) });
+                self.ask(|http| async { Outcome::Notice(profile::find(http, begins).await) });
             }
             Input::Block { user, blocked } => self.ask(move |http| async move {
-                Outcome::Told(person::block(http, user, blocked).await)
+                Outcome::Notice(profile::block(http, user, blocked).await)
             }),
-            Input::Top(pinned) => self.here(|talk, id| {
-                talk.ask(
-                    move |http| async move { Outcome::Told(person::pin(http, id, pinned).await) },
-                );
+            Input::Top(pinned) => self.here(|controller, id| {
+                controller.ask(move |http| async move {
+                    Outcome::Notice(profile::pin(http, id, pinned).await)
+                });
             }),
-            Input::Mute(muted) => self.here(|talk, id| {
-                talk.ask(
-                    move |http| async move { Outcome::Told(person::mute(http, id, muted).await) },
-                );
+            Input::Mute(muted) => self.here(|controller, id| {
+                controller.ask(move |http| async move {
+                    Outcome::Notice(profile::mute(http, id, muted).await)
+                });
             }),
             Input::Presence(choice) => {
                 self.client.set_presence(choice);
@@ -49,13 +49,14 @@ impl Talk {
     }
 
     pub(super) fn report(&mut self, reason: String, text: &str) {
-        self.here(|talk, id| {
-            let Some((seq, line)) = talk.model.room().and_then(|room| room.reportable(text)) else {
-                return talk.failed("no such message of somebody else is shown here".into());
+        self.here(|controller, id| {
+            let Some((seq, line)) = controller.model.room().and_then(|room| room.reportable(text))
+            else {
+                return controller.failed("no such message of somebody else is shown here".into());
             };
-            talk.ask(move |http| async move {
+            controller.ask(move |http| async move {
                 let reported = http.report(id, seq, &reason, None).await;
-                Outcome::Told(
+                Outcome::Notice(
                     reported.map(|_| format!("the moderators have your report of {line}")),
                 )
             });
@@ -81,7 +82,7 @@ impl Talk {
         }
         let state = |member: &MemberPayload| self.model.presence_of(&member.user_id);
         let names: Vec<_> = members.iter().map(|member| words(member, state(member))).collect();
-        self.model.aside(cli_io::text::harmless(&format!(
+        self.model.aside(cli_io::text::sanitize(&format!(
             "{} members: {}",
             names.len(),
             names.join(", ")

@@ -10,13 +10,13 @@ use super::options;
 use super::report::Report;
 use super::sessions::{Login, Sessions};
 use super::target::{Group, Target};
-use super::{Run, doubts};
+use super::{Run, warnings};
 
 const SESSIONS: usize = 5_000;
 /// Of each group.
 const MEMBERS: usize = 50;
 
-pub(super) struct Crowd {
+pub(super) struct Population {
     /// One for each session. Those of a user are neighbours, so any stretch has its share of users.
     pub(super) logins: Vec<Login>,
     pub(super) users: usize,
@@ -26,11 +26,11 @@ pub(super) struct Crowd {
     cursors: Vec<Value>,
 }
 
-impl Crowd {
+impl Population {
     /// Makes the groups; it opens no session.
     pub(super) async fn gather(
         run: &Run<'_>,
-        options: &options::Crowd,
+        options: &options::PopulationOptions,
         conversations: u16,
         target: &Target,
         report: &mut Report,
@@ -89,7 +89,7 @@ impl Crowd {
         let (flows, name) = (which.map(flow).collect::<Vec<_>>(), "sessions catch up");
         let (warm_up, duration) = (Duration::ZERO, Duration::ZERO);
         let load = Load { name, flows: &flows, pace: Pace::Once, warm_up, duration };
-        doubts::of_service(name, &load.run(run, sessions, drop).await)
+        warnings::check_delivery(name, &load.run(run, sessions, drop).await)
     }
 }
 

@@ -2,10 +2,10 @@
 
 use wire::client::MessageContent;
 
-use super::{Outcome, PAGE, Talk};
+use super::{Controller, Outcome, PAGE};
 use crate::input::Input;
 
-impl Talk {
+impl Controller {
     pub(super) fn reply(&mut self, input: Input) {
         match input {
             Input::Reply(body) => {
@@ -17,10 +17,10 @@ impl Talk {
                 let thread = self.model.room().map(|room| room.thread_of(seq));
                 self.send(MessageContent { thread, ..MessageContent::text(body) });
             }
-            Input::Thread(text) => self.here(|talk, id| {
-                let Some(seq) = talk.last_with(&text, false) else { return };
-                let root = talk.model.room().map_or(seq, |room| room.thread_of(seq));
-                talk.ask(move |http| async move {
+            Input::Thread(text) => self.here(|controller, id| {
+                let Some(seq) = controller.last_with(&text, false) else { return };
+                let root = controller.model.room().map_or(seq, |room| room.thread_of(seq));
+                controller.ask(move |http| async move {
                     Outcome::Thread(http.thread(id, root, None, None, PAGE).await)
                 });
             }),

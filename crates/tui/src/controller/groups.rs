@@ -1,14 +1,14 @@
 //! What holds for a group, and how people come in and go.
 
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use client::HttpError;
 use wire::ConversationKind;
 use wire::client::http::{ChangeSettings, CreateInvite, InviteResponse};
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 use crate::input::Input;
 
-impl Talk {
+impl Controller {
     /// Does what is no matter of messages or members.
     pub(super) fn agree(&mut self, input: Input) {
         match input {
@@ -22,16 +22,16 @@ impl Talk {
             Input::Topic(topic) => {
                 self.set(ChangeSettings { topic: Some(topic), ..ChangeSettings::default() });
             }
-            Input::Leave => self.here(|talk, id| {
+            Input::Leave => self.here(|controller, id| {
                 if id.kind == ConversationKind::Direct {
                     let why = "two people cannot leave each other: /block USER, or /mute";
-                    return talk.failed(why.into());
+                    return controller.failed(why.into());
                 }
-                talk.ask(move |http| async move { Outcome::Left(http.leave(id).await) });
+                controller.ask(move |http| async move { Outcome::Left(http.leave(id).await) });
             }),
-            Input::Pin(pinned, text) => self.here(|talk, id| {
-                let Some(seq) = talk.last_with(&text, false) else { return };
-                talk.ask(move |http| async move {
+            Input::Pin(pinned, text) => self.here(|controller, id| {
+                let Some(seq) = controller.last_with(&text, false) else { return };
+                controller.ask(move |http| async move {
                     Outcome::Set(http.pin(id, seq, pinned).await.map(drop))
                 });
             }),
@@ -42,11 +42,11 @@ impl Talk {
                 }
                 pinned.into_iter().for_each(|line| self.model.aside(line));
             }
-            Input::Invite(max_uses) => self.here(|talk, id| {
+            Input::Invite(max_uses) => self.here(|controller, id| {
                 let invite = CreateInvite { max_uses, ..CreateInvite::default() };
-                talk.ask(
-                    move |http| async move { Outcome::Invited(http.invite(id, &invite).await) },
-                );
+                controller.ask(move |http| async move {
+                    Outcome::Invited(http.invite(id, &invite).await)
+                });
             }),
             Input::Join(link) => {
                 let code = link.rsplit('/').next().unwrap_or_default().to_owned();
@@ -57,8 +57,8 @@ impl Talk {
     }
 
     fn set(&mut self, change: ChangeSettings) {
-        self.here(|talk, id| {
-            talk.ask(move |http| async move {
+        self.here(|controller, id| {
+            controller.ask(move |http| async move {
                 Outcome::Set(http.change_settings(id, &change).await.map(drop))
             });
         });
@@ -67,7 +67,7 @@ impl Talk {
     pub(super) fn invited(&mut self, outcome: Result<InviteResponse, HttpError>) {
         match outcome {
             Ok(invite) => {
-                self.model.aside(harmless(&format!(
+                self.model.aside(sanitize(&format!(
                     "whoever enters this comes in: /join {}",
                     invite.code
                 )));

@@ -3,13 +3,13 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use cli_io::text::harmless;
+use cli_io::text::sanitize;
 use client::Http;
 use tokio::fs::{self, File};
 use wire::ConversationId;
 use wire::client::{AttachmentPayload, MessageContent};
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 
 pub(in super::super) enum Transfer {
     Progress(String),
@@ -18,13 +18,13 @@ pub(in super::super) enum Transfer {
     Saved(anyhow::Result<String>),
 }
 
-impl Talk {
+impl Controller {
     pub(super) fn upload(&mut self, typed: &str) {
         let path = path_of(typed);
         let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
-        self.here(|talk, id| {
-            let progress = talk.begin_transfer(format!("uploading {}", harmless(&name)));
-            talk.ask(move |http| async move {
+        self.here(|controller, id| {
+            let progress = controller.begin_transfer(format!("uploading {}", sanitize(&name)));
+            controller.ask(move |http| async move {
                 let file = upload(&http, &path, &name, progress).await;
                 let file = file.with_context(|| format!("{} was not sent", path.display()));
                 Outcome::Transfer(Transfer::Uploaded(id, file))
@@ -111,7 +111,7 @@ fn path_of(typed: &str) -> PathBuf {
 /// The sender chose the name. It must not leave the folder, hide, or pass for an option.
 fn local_name(name: &str) -> String {
     let last = name.rsplit(['/', '\\']).next().unwrap_or_default();
-    match harmless(last).trim_start_matches(['.', '-', ' ']) {
+    match sanitize(last).trim_start_matches(['.', '-', ' ']) {
         "" => "file".to_owned(),
         name => name.to_owned(),
     }

@@ -5,7 +5,7 @@ use client::http::{Search, SearchPage};
 use wire::ConversationId;
 use wire::client::event::MessagePayload;
 
-use super::{Outcome, PAGE, Talk};
+use super::{Controller, Outcome, PAGE};
 
 /// They fit a small screen.
 const HITS_MAX: u16 = 10;
@@ -20,7 +20,7 @@ pub(in super::super) struct Context {
     newest: Vec<MessagePayload>,
 }
 
-impl Talk {
+impl Controller {
     pub(super) fn search(&mut self, text: String) {
         self.opening += 1;
         self.hits.clear();

@@ -6,10 +6,10 @@ use wire::ConversationId;
 use wire::client::event::{GroupPayload, MemberPayload};
 use wire::client::http::{HistoryResponse, InboxEntry, InviteResponse, ReceiptsResponse};
 
-use super::Talk;
+use super::Controller;
 use super::files::Transfer;
 use super::search::Context;
-use crate::person::Told;
+use crate::profile::Notice;
 
 /// What came of something that took time.
 pub(in super::super) enum Outcome {
@@ -32,14 +32,14 @@ pub(in super::super) enum Outcome {
     Set(Result<(), HttpError>),
     Left(Result<(), HttpError>),
     Invited(Result<InviteResponse, HttpError>),
-    Told(Told),
+    Notice(Notice),
     Found(Result<SearchPage, HttpError>),
     Jumped(Result<Context, HttpError>),
     Transfer(Transfer),
     Sent(ConversationId, String, Result<Ack, SendError>),
 }
 
-impl Talk {
+impl Controller {
     pub(super) fn note(&mut self, outcome: Outcome) {
         match outcome {
             Outcome::Inbox(inbox) => {
@@ -104,8 +104,8 @@ impl Talk {
             Outcome::Left(Ok(())) => {}
             Outcome::Left(Err(error)) => self.failed(format!("you are still in it: {error}")),
             Outcome::Invited(outcome) => self.invited(outcome),
-            Outcome::Told(Ok(told)) => self.model.aside(cli_io::text::harmless(&told)),
-            Outcome::Told(Err(error)) => self.failed(format!("that was not done: {error}")),
+            Outcome::Notice(Ok(told)) => self.model.aside(cli_io::text::sanitize(&told)),
+            Outcome::Notice(Err(error)) => self.failed(format!("that was not done: {error}")),
             Outcome::Found(page) => self.found(page),
             Outcome::Jumped(context) => self.jumped(context),
             Outcome::Transfer(transfer) => self.transferred(transfer),

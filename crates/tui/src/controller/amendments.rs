@@ -2,34 +2,34 @@
 
 use wire::client::http::EditMessage;
 
-use super::{Outcome, Talk};
+use super::{Controller, Outcome};
 use crate::input::Input;
 
-impl Talk {
+impl Controller {
     pub(super) fn amend(&mut self, input: Input) {
         match input {
-            Input::Edit(body) => self.here(|talk, id| {
-                let Some(seq) = talk.last_with("", true) else { return };
+            Input::Edit(body) => self.here(|controller, id| {
+                let Some(seq) = controller.last_with("", true) else { return };
                 let edit = EditMessage {
-                    client_msg_id: talk.client.new_message_id().to_string(),
-                    mentions: talk.model.mentioned(&body),
+                    client_msg_id: controller.client.new_message_id().to_string(),
+                    mentions: controller.model.mentioned(&body),
                     body,
                     meta: None,
                 };
-                talk.ask(move |http| async move {
+                controller.ask(move |http| async move {
                     Outcome::Set(http.edit(id, seq, &edit).await.map(drop))
                 });
             }),
-            Input::Delete(text) => self.here(|talk, id| {
-                let Some(seq) = talk.last_with(&text, true) else { return };
-                let name = talk.client.new_message_id();
-                talk.ask(move |http| async move {
+            Input::Delete(text) => self.here(|controller, id| {
+                let Some(seq) = controller.last_with(&text, true) else { return };
+                let name = controller.client.new_message_id();
+                controller.ask(move |http| async move {
                     Outcome::Set(http.delete(id, seq, &name).await.map(drop))
                 });
             }),
-            Input::React { emoji, text, active } => self.here(|talk, id| {
-                let Some(seq) = talk.last_with(&text, false) else { return };
-                talk.ask(move |http| async move {
+            Input::React { emoji, text, active } => self.here(|controller, id| {
+                let Some(seq) = controller.last_with(&text, false) else { return };
+                controller.ask(move |http| async move {
                     Outcome::Set(http.react(id, seq, &emoji, active).await.map(drop))
                 });
             }),

@@ -10,7 +10,7 @@ use topology::World;
 use wire::ZoneId;
 
 use super::super::control::child::Child;
-use super::super::options::{Common, Needs};
+use super::super::options::{Common, MeshDefaults};
 
 /// The limits of a tenant that a benchmark could reach.
 const LIMITS: [&str; 7] = [
@@ -24,7 +24,7 @@ const LIMITS: [&str; 7] = [
 ];
 
 /// Killed and removed when dropped.
-pub(super) struct OwnMesh {
+pub(super) struct TemporaryMesh {
     // Before the folder, so that it is dead when the folder is removed.
     _up: Child,
     dir: TempDir,
@@ -33,8 +33,12 @@ pub(super) struct OwnMesh {
     pub(super) about: String,
 }
 
-impl OwnMesh {
-    pub(super) async fn start(common: &Common, needs: Needs, tls: bool) -> anyhow::Result<Self> {
+impl TemporaryMesh {
+    pub(super) async fn start(
+        common: &Common,
+        needs: MeshDefaults,
+        tls: bool,
+    ) -> anyhow::Result<Self> {
         let own = &common.own;
         let given = own.world.as_deref().unwrap_or(needs.world.as_ref());
         let fences = common.fence.as_deref().map_or(needs.fences.to_vec(), |fence| vec![fence]);
