@@ -2,25 +2,23 @@
 //! [route](crate::route) as the frames of sessions, to the home of the conversation. Bodies are
 //! `wire::client::http`; every error is a [problem](problem).
 
-pub(crate) mod bots;
-pub(crate) mod browsers;
+mod bots;
+mod browsers;
 mod changes;
 mod config;
-pub(crate) mod conversations;
-pub(crate) mod devices;
-pub(crate) mod extract;
+mod conversations;
+mod devices;
 mod forward;
-pub(crate) mod groups;
-pub(crate) mod inbox;
-pub(crate) mod invites;
-pub(crate) mod limits;
-pub(crate) mod messages;
+mod groups;
+mod inbox;
+mod invites;
+mod limits;
+mod messages;
 mod page;
-pub(crate) mod people;
-pub(crate) mod problem;
-pub(crate) mod receipts;
+mod people;
+mod receipts;
 mod services;
-pub(crate) mod token;
+mod token;
 mod web;
 
 use std::sync::Arc;
@@ -32,17 +30,12 @@ use axum::routing::{delete, get, patch, post, put};
 use http::StatusCode;
 use wire::ErrorCode;
 
-use crate::gate;
+use crate::problem::Refused;
 use crate::shared::Shared;
-use crate::transport::plain;
-use problem::Refused;
 
 /// Every path there is.
-pub(crate) fn router(shared: Arc<Shared>) -> Router {
-    Router::new()
-        .route("/v1/stream", get(gate::stream))
-        .route("/v1/events", get(plain::events::events))
-        .route("/v1/poll", get(plain::poll::poll))
+pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Router {
+    transports
         .route("/v1/ws/token", post(token::stream_token))
         .route("/v1/conversations", post(conversations::open))
         .route("/v1/conversations/{id}/messages", get(messages::history))
@@ -52,7 +45,7 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
         )
         .route(
             "/v1/conversations/{id}/messages/{seq}/reactions/{emoji}",
-            put(messages::react).delete(messages::take_back),
+            put(messages::react).delete(messages::unreact),
         )
         .route("/v1/devices", get(devices::list))
         .route("/v1/devices/{device_id}", delete(devices::remove))
@@ -84,7 +77,7 @@ pub(crate) fn router(shared: Arc<Shared>) -> Router {
                 Refused::new(ErrorCode::BadRequest, "this path does not know this method");
             refused.status(StatusCode::METHOD_NOT_ALLOWED).into_response()
         })
-        .layer(middleware::from_fn(browsers::one_host))
+        .layer(middleware::from_fn(browsers::require_single_host))
         .layer(browsers::cors(&shared))
         .with_state(shared)
 }

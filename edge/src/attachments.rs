@@ -8,15 +8,15 @@ use wire::message::Attachment;
 use wire::service::{CallHead, Caller};
 use wire::{ConversationId, MessageId};
 
-use crate::session::frame::internal;
-use crate::shared::Shared;
+use crate::env::Env;
+use crate::problem::internal;
 
 /// A draft without attachments costs nothing.
 ///
 /// # Errors
 /// The service's refusal: a file is not ready, or the sender may not read it. Nothing was sent.
 pub(crate) async fn resolve(
-    shared: &Shared,
+    env: &Env,
     sender: &Actor,
     conversation: ConversationId,
     draft: &mut Draft,
@@ -29,8 +29,7 @@ pub(crate) async fn resolve(
     head.caller = Some(Caller { actor: sender.clone(), roles: Vec::new() });
     head.path = vec![conversation.to_string(), message_id.to_string()];
     head.path.extend(draft.attachments.iter().map(|attachment| attachment.media_id.to_string()));
-    let mut reply =
-        Box::pin(calls::call(&shared.world, &shared.route.mesh, head, calls::body(""))).await?;
+    let mut reply = Box::pin(calls::call(&env.world, &env.mesh, head, calls::body(""))).await?;
     let body = calls::read(&mut reply.body, HTTP_BODY_BYTES).await?;
     let described: Vec<AttachmentPayload> =
         serde_json::from_slice(&body).map_err(|_| internal())?;

@@ -9,33 +9,32 @@
 //! named its user among the members, and one whose user joins, from the change on that made them
 //! one. The change that removes them detaches it.
 
+pub(crate) mod dispatcher;
 pub(crate) mod effects;
 pub(crate) mod encoder;
+mod reads;
 pub(crate) mod recipient;
-pub(crate) mod relayed;
+mod relayed;
 mod seen;
+mod settings;
 mod signals;
+mod watches;
 
 use std::collections::HashMap;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Instant;
 
 use conversation::delivery::cursor::ChangeAt;
-use conversation::delivery::{
-    Effect, Pause, Place, Progress, Question, Rejoined, StartAt, Watched,
-};
+use conversation::delivery::{Effect, Pause, Place, Progress, Rejoined, StartAt, Watched};
 use wire::command::{Answer, Delivery, Refusal};
-use wire::stream::ToOwner;
 use wire::{ConversationId, Epoch, UserId};
 
-use crate::session::state::Session;
+use crate::client::Session;
+use crate::route::feed::Watches as _;
 use effects::{Backfill, Effects, Hole};
 use encoder::{EncodedEvent, EventEncoder};
-use recipient::{Guard, Recipient};
+use recipient::{AttachGuard, Recipient};
 use relayed::{Source, ToRelay};
-
-/// Users named in one watch; more are asked about in the next.
-const USERS_PER_WATCH: usize = 1_000;
 
 /// See the module.
 #[derive(Default)]
@@ -44,7 +43,7 @@ pub(crate) struct Interest {
     /// To be watched, or watched again, with the next frames.
     dirty: Vec<ConversationId>,
     /// Watches without an answer on the current stream.
-    asked: HashMap<u64, ConversationId>,
+    pending: HashMap<u64, ConversationId>,
     /// Without sessions, and since when.
     idle: Vec<(ConversationId, Instant)>,
     unwatch: Vec<ConversationId>,
@@ -72,10 +71,10 @@ pub(crate) struct Entry {
 
 impl Entry {
     /// All who get a direct conversation hear of its other member.
-    fn meet(&self, effects: &mut Effects) {
+    fn add_direct_peer(&self, effects: &mut Effects) {
         for Recipient { session, .. } in self.watched.live().filter(|_| !self.pair.is_empty()) {
             let other = self.pair.iter().find(|user| **user != session.actor.user);
-            effects.meetings.extend(other.map(|user| (session.clone(), user.clone())));
+            effects.direct_peers.extend(other.map(|user| (session.clone(), user.clone())));
         }
     }
 }
@@ -92,7 +91,7 @@ fn collect(
         match effect {
             Effect::Backfill { to: Recipient { session, .. }, have, overflow } => {
                 if let Some(to_seq) = overflow {
-                    encoder::tell_behind(&session, conversation, have.seq, to_seq);
+                    encoder::notify_behind(&session, conversation, have.seq, to_seq);
                 }
                 let slow = overflow.is_some();
                 effects.backfills.push(Backfill { session, conversation, have, slow });
@@ -116,7 +115,7 @@ impl Interest {
         session: &Arc<Session>,
         conversation: ConversationId,
         from: StartAt,
-        guard: Option<Guard>,
+        guard: Option<AttachGuard>,
         effects: &mut Effects,
     ) {
         let Some(is_new) = session.note_attached(conversation) else { return };
@@ -133,7 +132,7 @@ impl Interest {
                 if is_unwatched {
                     self.mark_dirty(conversation);
                 } else if let Some(entry) = self.conversations.get(&conversation) {
-                    entry.meet(effects);
+                    entry.add_direct_peer(effects);
                 }
             }
             StartAt::Now { at_ver } => {
@@ -156,69 +155,6 @@ impl Interest {
         }
     }
 
-    /// How many conversations are watched.
-    pub(crate) fn len(&self) -> usize {
-        self.conversations.len()
-    }
-
-    /// Whether [`Interest::frames`] has something.
-    pub(crate) fn has_frames(&self) -> bool {
-        !self.dirty.is_empty() || !self.unwatch.is_empty()
-    }
-
-    /// A new stream to the owner: everything is watched again, after the last `ver` delivered.
-    pub(crate) fn begin_stream(&mut self) {
-        self.streams += 1;
-        self.asked.clear();
-        self.unwatch.clear();
-        self.relay = None;
-        let is_lost = |entry: &Entry| loses_interest() && entry.watched.is_established();
-        self.dirty = self
-            .conversations
-            .iter()
-            .filter(|(_, entry)| !is_lost(entry))
-            .map(|(id, _)| *id)
-            .collect();
-        for entry in self.conversations.values_mut() {
-            (entry.dirty, entry.retry, entry.source) = (true, false, Source::Owner);
-            entry.watched.begin_stream();
-        }
-    }
-
-    /// What the owner is to be told, at most `limit` frames.
-    pub(crate) fn frames(&mut self, limit: usize) -> Vec<ToOwner> {
-        let mut frames = Vec::new();
-        while frames.len() < limit {
-            let Some(conversation) = self.unwatch.pop() else { break };
-            frames.push(ToOwner::Unwatch { conversation });
-        }
-        while frames.len() < limit {
-            let Some(conversation) = self.dirty.pop() else { break };
-            let Some(entry) = self.conversations.get_mut(&conversation) else { continue };
-            // Odd: the even ones are those of commands and queries.
-            let rid = self.next_rid * 2 + 1;
-            self.next_rid += 1;
-            let Question { after_ver, after_epoch, users, more } =
-                entry.watched.ask(rid, USERS_PER_WATCH);
-            self.asked.insert(rid, conversation);
-            let relayed = entry.source == Source::Relay;
-            frames.push(ToOwner::Watch {
-                rid,
-                conversation,
-                after_ver,
-                users,
-                after_epoch,
-                relayed,
-            });
-            if more {
-                self.dirty.push(conversation);
-                break;
-            }
-            entry.dirty = false;
-        }
-        frames
-    }
-
     /// The owner's answer to a watch.
     pub(crate) fn watching(
         &mut self,
@@ -226,7 +162,7 @@ impl Interest {
         result: Result<Answer, Refusal>,
         effects: &mut Effects,
     ) {
-        let Some(conversation) = self.asked.remove(&rid) else { return };
+        let Some(conversation) = self.pending.remove(&rid) else { return };
         let Some(entry) = self.conversations.get_mut(&conversation) else { return };
         let watched = &mut entry.watched;
         match result {
@@ -237,15 +173,16 @@ impl Interest {
                 // An older owner does not say when: then it may have been right now.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let at = ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
-                let asked = watched.asked_by(rid).filter(|who| is_member(&who.session.actor.user));
-                asked.for_each(|who| who.tell(conversation, at));
+                let pending =
+                    watched.asked_by(rid).filter(|who| is_member(&who.session.actor.user));
+                pending.for_each(|who| who.report(conversation, at));
                 if skips_gaps() {
                     watched.skip_to(head, head_epoch);
                 }
                 let decided = watched.answered(rid, head, head_epoch, is_member);
                 collect(conversation, self.streams, decided, effects);
                 entry.pair = pair;
-                entry.meet(effects);
+                entry.add_direct_peer(effects);
                 self.want_relay(conversation);
             }
             Err(refusal) if refusal.code.is_retryable() => {
@@ -257,44 +194,9 @@ impl Interest {
         self.note_if_idle(&conversation);
     }
 
-    /// The owner could not answer a watch: it is asked again at the next tick.
-    pub(crate) fn put_off(&mut self, rid: u64) {
-        let asked = self.asked.remove(&rid);
-        if let Some(entry) = asked.and_then(|asked| self.conversations.get_mut(&asked)) {
-            entry.watched.put_off(rid);
-            entry.retry = true;
-        }
-    }
-
-    /// Whether anything is known of a conversation.
-    pub(crate) fn has(&self, conversation: &ConversationId) -> bool {
-        self.conversations.contains_key(conversation)
-    }
-
     /// The term of the last change of a conversation that was delivered, if known.
     pub(crate) fn epoch(&self, conversation: &ConversationId) -> Option<Epoch> {
         self.conversations.get(conversation)?.watched.epoch()
-    }
-
-    /// Takes a conversation out, with all who get it: it is in another shard.
-    pub(crate) fn take(&mut self, conversation: &ConversationId) -> Option<Entry> {
-        self.asked.retain(|_, asked| asked != conversation);
-        self.dirty.retain(|dirty| dirty != conversation);
-        self.leave_relay(conversation);
-        self.conversations.remove(conversation)
-    }
-
-    /// Takes in a conversation that was in another shard: it is watched here after the last `ver`
-    /// delivered.
-    pub(crate) fn put(&mut self, conversation: ConversationId, mut entry: Entry) {
-        entry.watched.begin_stream();
-        (entry.dirty, entry.retry) = (false, false);
-        self.unwatch.retain(|unwatched| *unwatched != conversation);
-        self.conversations.insert(conversation, entry);
-        self.note_if_idle(&conversation);
-        if !follows_no_move() {
-            self.mark_dirty(conversation);
-        }
     }
 
     /// A change came from the owner, by feed or in answer to a question for a hole.
@@ -340,49 +242,6 @@ impl Interest {
         let entry = self.conversations.get_mut(&conversation);
         if let Some(after_ver) = entry.and_then(|entry| entry.watched.retry_hole()) {
             effects.holes.push(Hole { conversation, after_ver, stream });
-        }
-    }
-
-    /// The owner has dropped a watch: watch again after the last `ver`.
-    pub(crate) fn lagged(&mut self, conversation: &ConversationId) {
-        self.leave_relay(conversation);
-        if let Some(entry) = self.conversations.get_mut(conversation) {
-            entry.watched.note_lagged();
-            self.mark_dirty(*conversation);
-        }
-    }
-
-    /// About once a second: gives up what has had no session for `linger`, and asks again what
-    /// could not be answered.
-    pub(crate) fn tick(&mut self, now: Instant, linger: Duration) {
-        let idle = std::mem::take(&mut self.idle);
-        for (conversation, since) in idle {
-            match self.conversations.get(&conversation) {
-                Some(entry) if entry.watched.is_unused() => {
-                    if now.duration_since(since) >= linger {
-                        self.leave_relay(&conversation);
-                        // What no stream was asked for needs no taking back, and so the queue stays
-                        // short without one.
-                        if self
-                            .conversations
-                            .remove(&conversation)
-                            .is_some_and(|entry| entry.watched.is_established())
-                        {
-                            self.unwatch.push(conversation);
-                        }
-                    } else {
-                        self.idle.push((conversation, since));
-                    }
-                }
-                Some(_) | None => {}
-            }
-        }
-        self.idle.sort_unstable_by_key(|(conversation, since)| (*conversation, *since));
-        self.idle.dedup_by_key(|(conversation, _)| *conversation);
-        let retry: Vec<_> =
-            self.conversations.iter().filter(|(_, entry)| entry.retry).map(|(c, _)| *c).collect();
-        for conversation in retry {
-            self.mark_dirty(conversation);
         }
     }
 
@@ -442,21 +301,9 @@ impl Interest {
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
-fn loses_interest() -> bool {
-    fail::fail_point!("interest-lost", |_| true);
-    false
-}
-
 /// As [`loses_interest`].
 fn skips_gaps() -> bool {
     fail::fail_point!("gap-skipped", |_| true);
-    false
-}
-
-/// As [`loses_interest`].
-fn follows_no_move() -> bool {
-    fail::fail_point!("move-not-followed", |_| true);
     false
 }
 

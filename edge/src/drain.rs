@@ -2,7 +2,6 @@
 //! not get all of them at once.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use rand::seq::SliceRandom;
@@ -10,19 +9,20 @@ use tokio::time::Instant;
 use wire::client::close;
 use wire::client::event::GoawayPayload;
 
-use crate::gate::residency;
-use crate::session::frame;
-use crate::session::outbox::Close;
-use crate::session::state::Session;
+use crate::admission::residency;
+use crate::client::Session;
+use crate::outbox::Close;
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
 use crate::shared::Shared;
 
 /// A session lives so much longer than its slot: a client may first open the new session and then
 /// leave this one.
 const GRACE: Duration = Duration::from_millis(500);
 /// And so much longer while a message of its client is not acknowledged.
-const UNANSWERED: Duration = Duration::from_secs(2);
+const ACK_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often it is looked at then.
-const LOOK: Duration = Duration::from_millis(20);
+const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 /// What sessions are told at the end.
 const GOING_AWAY: Close = Close { code: close::GOING_AWAY, reason: "this edge goes away" };
@@ -30,8 +30,8 @@ const GOING_AWAY: Close = Close { code: close::GOING_AWAY, reason: "this edge go
 /// Refuses whoever comes; tells every session its slot within `window`, and closes it after that.
 /// Returns when all have ended. Cancel safe: the edge stays as it is then, refusing.
 pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
-    shared.draining.store(true, Ordering::Relaxed);
-    let mut sessions = shared.sessions.all();
+    shared.admission.set_draining(true);
+    let mut sessions = shared.sessions.registry.all();
     sessions.shuffle(&mut rand::rng());
     tracing::info!(sessions = sessions.len(), ?window, "draining");
     let started = Instant::now();
@@ -43,23 +43,23 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     for (n, session) in sessions.iter().enumerate() {
         let end = started + slot(n) + GRACE;
         tokio::time::sleep_until(end).await;
-        while session.requests() > 0 && end.elapsed() < UNANSWERED && !session.outbox.is_closed() {
-            tokio::time::sleep(LOOK).await;
+        while session.requests() > 0 && end.elapsed() < ACK_TIMEOUT && !session.outbox.is_closed() {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         session.outbox.close(GOING_AWAY);
     }
     // Sessions whose upgrade was under way.
-    while shared.sessions.len() > 0 {
-        for session in shared.sessions.all() {
+    while shared.sessions.registry.len() > 0 {
+        for session in shared.sessions.registry.all() {
             session.outbox.close(GOING_AWAY);
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Tells every session that the edge goes away now, and closes it.
 pub(crate) fn close_all(shared: &Shared) {
-    for session in shared.sessions.all() {
+    for session in shared.sessions.registry.all() {
         if session.outbox.closing().is_none() {
             session.outbox.answer(goaway(shared, &session, Duration::ZERO));
         }
@@ -67,10 +67,10 @@ pub(crate) fn close_all(shared: &Shared) {
     }
 }
 
-fn goaway(shared: &Shared, session: &Session, slot: Duration) -> crate::session::encoded::Encoded {
+fn goaway(shared: &Shared, session: &Session, slot: Duration) -> Encoded {
     let payload = GoawayPayload {
         reconnect_after_ms: u64::try_from(slot.as_millis()).unwrap_or(u64::MAX),
-        alternatives: residency::alternatives(shared, &session.actor.tenant),
+        alternatives: residency::alternatives(&shared.env, &session.actor.tenant),
         reason: "draining".into(),
     };
     frame::notice("goaway", None, payload)

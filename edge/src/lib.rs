@@ -1,74 +1,80 @@
-//! An edge: the point of presence that ends WebSockets. It holds no durable state; whatever it
-//! forgets, a home knows.
+//! The edge node: terminates client connections and routes their requests to the cores. It keeps no
+//! durable state.
 //!
-//! A client frame goes down this list, and the events that follow from it come back up:
+//! Modules depend only on those listed below them. Requests travel down the list; events travel up
+//! through traits that the lower layer defines (`route::feed::Feed`, `delivery::dispatcher::Observer`).
 //!
-//! | module | what happens there |
+//! | module | responsibility |
 //! |---|---|
-//! | [`gate`] | a connection becomes a user: token, zone, limits, before the upgrade |
-//! | [`rates`] | how much a user may ask |
-//! | [`shedding`] | what is left undone while the edge is late |
-//! | [`known`] | who may be added to a conversation |
-//! | [`region`] | what the other edges of the region know of it |
-//! | [`transport`] | bytes of a client become frames, and what its outbox holds becomes bytes |
-//! | [`session`] | what a client asks, and what waits for it |
-//! | [`route`] | the way to the core that owns the conversation, across takeovers |
-//! | [`delivery`] | which session gets which change; each is encoded once, into many outboxes |
-//! | [`signals`] | what members tell each other in passing |
-//! | [`presence`] | who is there |
-//! | [`backfill`] | what a session missed, from history |
-//! | [`memory`] | how much of history may wait for those who read slowly |
-//! | [`api`] | the same over HTTP, for those without a stream; the chat page |
-//! | [`peers`] | what edges ask of each other |
+//! | `start`, `drain`, `maintenance` | assembly, graceful shutdown, periodic work |
+//! | `listener` | TCP, PROXY protocol, TLS, HTTP/1.1 and HTTP/2 with deadlines |
+//! | `api` | the HTTP API and the web client's files |
+//! | `transport` | WebSocket, server-sent events and long polling |
+//! | `extract`, `shared` | request extractors and handler state for `api` and `transport` |
+//! | `session` | session lifecycle and client frames, independent of the transport |
+//! | `attachments`, `known_users` | checks that both `api` and `session` apply to commands |
+//! | `backfill` | catches a session up from history |
+//! | `presence` | online status, and the regional presence hub |
+//! | `delivery` | fans changes and signals out to sessions, encoding each once |
+//! | `route` | links to shard owners, which survive takeovers and moves |
+//! | `auth` | token verification, identity providers, bots, suspensions, replay protection |
+//! | `region` | sessions and rate counters shared with the region's other edges |
+//! | `client` | per-session state and the session registry |
+//! | `outbox` | per-session send queues and frame encoding |
+//! | `admission` | data residency, connection, rate and memory limits, load shedding |
+//! | `problem`, `env`, `options` | error responses, node identity, configured limits |
 //!
-//! What is not done here: deciding. Who may write, what is a duplicate, who is a member is said by
-//! the home; who owns a shard by `topology`; which session gets which change by
-//! `conversation::delivery`.
+//! A new transport is one folder in `transport` that calls `auth`, `admission` and `session`.
 //!
-//! [`gate`]: crate::gate [`rates`]: crate::rates [`shedding`]: crate::shedding [`known`]: crate::known [`region`]: crate::region [`transport`]: crate::transport [`session`]: crate::session [`route`]:
-//! crate::route [`delivery`]: crate::delivery [`signals`]: crate::signals [`presence`]: crate::presence [`backfill`]: crate::backfill [`memory`]: crate::memory [`api`]: crate::api
-//! [`peers`]: crate::peers
+//! The edge makes no decisions about conversations. The shard owner decides on permissions,
+//! duplicates and membership, `topology` on shard ownership, and `conversation::delivery` on which
+//! session receives which change.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
+mod admission;
 mod api;
 mod attachments;
+mod auth;
 mod backfill;
+mod client;
 mod delivery;
-mod gate;
-mod known;
-mod memory;
+mod drain;
+mod env;
+mod extract;
+#[cfg(fuzzing)]
+pub mod fuzzing;
+mod known_users;
+mod listener;
+mod maintenance;
+mod options;
+mod outbox;
 mod presence;
-mod rates;
+mod problem;
 mod region;
 mod route;
 mod session;
-mod signals;
-mod transport;
-
-mod drain;
-mod options;
-mod peers;
 mod shared;
-mod shedding;
+mod start;
+mod transport;
 
 use std::io;
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-#[cfg(fuzzing)]
-pub use gate::fuzzing;
-pub use gate::issuers::{Document, Fetch, FetchError};
-pub use gate::proxies::{Proxies, ProxiesTell};
-pub use gate::tls::{Tls, TlsError};
-pub use options::{EdgeOptions, EdgeUrls, Limits, Origins, Site};
+pub use auth::issuers::{Document, Fetch, FetchError};
+pub use env::EdgeUrls;
+pub use listener::proxies::{Proxies, ProxiesTell};
+pub use listener::tls::{Tls, TlsError};
+pub use options::Limits;
 pub use route::LinkStatus;
+pub use shared::Origins;
+pub use start::{EdgeOptions, Site};
 
 use limits::overload::Work;
-use presence::Presences;
+use listener::Listener;
 use shared::Shared;
-use tasks::Tasks;
 use topology::World;
 use wire::command::Actor;
 use wire::{TenantId, UserId};
@@ -78,6 +84,7 @@ use wire::{TenantId, UserId};
 #[derive(Clone)]
 pub struct Edge {
     shared: Arc<Shared>,
+    listener: Arc<Listener>,
     local_addr: SocketAddr,
 }
 
@@ -106,36 +113,10 @@ impl Edge {
     ///
     /// # Errors
     /// When the listener is broken. Nothing runs then.
-    pub fn start(site: Site, options: EdgeOptions) -> io::Result<Self> {
-        let Site { node, world, mesh, listener, edges } = site;
-        let limits = &options.limits;
-        let local_addr = listener.local_addr()?;
-        let tasks = Tasks::new("edge");
-        let presences = Presences::start(&node, &world, &mesh, limits.outbox(), &tasks);
-        let (route, placement) = route::Route::new(
-            mesh,
-            world.clone(),
-            limits.clone(),
-            presences.clone(),
-            tasks.clone(),
-        );
-        let shared = Arc::new(Shared::new(node, world, edges, options, route, presences, tasks));
-        let backfills = Arc::downgrade(&shared);
-        shared.route.on_backfill(move |needed| {
-            if let Some(shared) = backfills.upgrade() {
-                backfill::needed(&shared, needed);
-            }
-        });
-        let router = api::router(shared.clone());
-        let clocks = session::registry::watch_clocks(shared.clone());
-        let listener = gate::listener::accept(shared.clone(), listener, router);
-        shared.tasks.spawn_until_stop("owner view", placement.run());
-        shared.tasks.spawn_until_stop("peers", peers::serve(shared.clone()));
-        shared.tasks.spawn_until_stop("withdrawals", shared.clone().end_withdrawn_sessions());
-        shared.tasks.spawn_until_stop("clocks", clocks);
-        shared.tasks.spawn_until_stop("region", region::run(shared.clone()));
-        shared.tasks.spawn_until_stop("listener", listener);
-        Ok(Self { shared: shared.clone(), local_addr })
+    pub fn start(context: Site, options: EdgeOptions) -> io::Result<Self> {
+        let local_addr = context.listener.local_addr()?;
+        let (shared, listener) = start::start(context, options);
+        Ok(Self { shared, listener, local_addr })
     }
 
     /// Where clients come in.
@@ -148,13 +129,13 @@ impl Edge {
     #[must_use]
     pub fn status(&self) -> EdgeStatus {
         EdgeStatus {
-            sessions: self.shared.sessions.len(),
-            backfills: self.shared.backfills.len(),
+            sessions: self.shared.sessions.registry.len(),
+            backfills: self.shared.sessions.backfills.len(),
             edges: self.shared.region.edges(),
-            draining: self.shared.is_draining(),
-            shed: self.shared.shedding.shed(),
+            draining: self.shared.admission.is_draining(),
+            shed: self.shared.admission.shedding.shed(),
             links: self.shared.route.status(),
-            panicked: self.shared.tasks.panicked(),
+            panicked: self.shared.env.tasks.panicked(),
         }
     }
 
@@ -172,22 +153,20 @@ impl Edge {
 
     /// Trusts other keys from the next token on: identity providers change theirs. Sessions whose
     /// key or issuer is not among them are closed with 4001.
-    pub fn believe(&self, verifier: Arc<auth::Verifier>) {
-        self.shared.issuers.replace(verifier);
+    pub fn believe(&self, verifier: Arc<::auth::Verifier>) {
+        self.shared.auth.issuers.replace(verifier);
     }
 
     /// Counts what users ask by the limits of these tenants from now on. Where tenants live, the
     /// world itself is told.
     pub fn take_tenants(&self, world: &World) {
-        self.shared.rates.take_tenants(world);
+        self.shared.admission.rates.take_tenants(world);
     }
 
     /// Proves its name with this from the next handshake on; what is open stays. An edge that was
     /// started without TLS goes on without.
     pub fn renew(&self, tls: Tls) {
-        if let Some(handshakes) = &self.shared.handshakes {
-            handshakes.renew(tls);
-        }
+        self.listener.renew_tls(tls);
     }
 
     /// Ends the sessions of a tenant, or of one of its users: 4001. Returns how many there were.
@@ -195,15 +174,15 @@ impl Edge {
     pub fn end_sessions(&self, tenant: &TenantId, user: Option<&UserId>) -> usize {
         let of =
             |actor: &Actor| actor.tenant == *tenant && user.is_none_or(|user| actor.user == *user);
-        let sessions = self.shared.sessions.all();
+        let sessions = self.shared.sessions.registry.all();
         let ended: Vec<_> = sessions.iter().filter(|session| of(&session.actor)).collect();
-        ended.iter().for_each(|session| session.outbox.close(session::state::ENDED));
+        ended.iter().for_each(|session| session.outbox.close(client::ENDED_BY_OPERATOR));
         ended.len()
     }
 
     /// Takes clients again after [`Edge::drain`].
     pub fn undrain(&self) {
-        self.shared.draining.store(false, std::sync::atomic::Ordering::Relaxed);
+        self.shared.admission.set_draining(false);
     }
 
     /// Ends everything at once; sessions get a `goaway` and 1001, and whoever does not take them is
@@ -211,7 +190,7 @@ impl Edge {
     /// so that what is asked is answered.
     pub async fn stop(&self, deadline: Duration) {
         drain::close_all(&self.shared);
-        self.shared.tasks.begin_stop();
-        self.shared.tasks.stop(deadline).await;
+        self.shared.env.tasks.begin_stop();
+        self.shared.env.tasks.stop(deadline).await;
     }
 }

@@ -1,63 +1,6 @@
 //! What an edge is told at its start.
 
-use std::sync::Arc;
 use std::time::Duration;
-
-use mesh::Mesh;
-use region_cache::Regional;
-use topology::World;
-use wire::{NodeId, RegionId};
-
-use crate::gate::issuers::Fetch;
-use crate::gate::pace::Pace;
-use crate::gate::proxies::Proxies;
-use crate::gate::tls::Tls;
-
-/// The edges that clients may be sent to instead: region and URL, as far as known now. This edge
-/// may be among them.
-pub type EdgeUrls = Arc<dyn Fn() -> Vec<(RegionId, String)> + Send + Sync>;
-
-/// Whether web pages of an origin (`https://host:port`) may use this edge.
-pub type Origins = Arc<dyn Fn(&str) -> bool + Send + Sync>;
-
-/// Where an edge stands: what [`crate::Edge::start`] finds.
-pub struct Site {
-    /// Who this edge is.
-    pub node: NodeId,
-    /// The world that it serves.
-    pub world: Arc<World>,
-    /// Its place in the mesh.
-    pub mesh: Mesh,
-    /// Where clients come in.
-    pub listener: net::Listener,
-    /// Where it sends clients that it may not serve, or no longer.
-    pub edges: EdgeUrls,
-}
-
-/// What is decided about an edge.
-pub struct EdgeOptions {
-    /// By what it proves its name to them; without it they come without TLS.
-    pub tls: Option<Tls>,
-    /// The proxies that may come in a client's place.
-    pub proxies: Proxies,
-    /// How clients reach it: `http://host:port` or `https://host`, without a slash at the end.
-    pub public_url: String,
-    /// Whom it believes.
-    pub verifier: Arc<auth::Verifier>,
-    /// How it reaches identity providers; none: it knows only the keys that it was given.
-    pub fetch: Option<Fetch>,
-    /// The chat page that it serves at `/`.
-    pub web: static_files::Bundle,
-    /// The web pages that may use it.
-    pub origins: Origins,
-    /// The development key of a local mesh: with it, whoever is on this machine gets a token for
-    /// any user.
-    pub dev_login: Option<auth::DevIssuer>,
-    /// What it shares with the other edges of its region, and can do without.
-    pub regional: Regional,
-    /// Its bounds.
-    pub limits: Limits,
-}
 
 /// Every bound of an edge, with what happens when it is reached.
 #[derive(Clone, Debug)]
@@ -177,18 +120,9 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// How slowly a body may come.
-    pub(crate) fn body_pace(&self) -> Pace {
-        Pace { pause: self.http_read, bytes_per_second: self.http_bytes_per_second_min }
-    }
-
     /// When a session ends whose token ends then; all in milliseconds since 1970.
     pub(crate) fn session_ends_ms(&self, token_exp_ms: u64, now_ms: u64) -> u64 {
         let longest = u64::try_from(self.session.as_millis()).unwrap_or(u64::MAX);
         token_exp_ms.min(now_ms.saturating_add(longest))
-    }
-
-    pub(crate) fn outbox(&self) -> crate::session::outbox::Bound {
-        crate::session::outbox::Bound { events: self.outbox_events, bytes: self.outbox_bytes }
     }
 }

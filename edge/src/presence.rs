@@ -9,11 +9,11 @@
 //! What is lost with a stream or a node is said again on the next stream, so there is nothing to
 //! repair.
 
-mod audience;
 mod hub;
 mod link;
-mod place;
+mod placement;
 mod resume;
+mod watchers;
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -31,10 +31,10 @@ use wire::command::{Actor, Refusal};
 use wire::stream::ToPresenceHub;
 use wire::{ErrorCode, NodeId, RegionId, UserId};
 
-use crate::session::outbox::Bound;
-use crate::session::state::Session;
-use audience::{Audience, TooMany};
+use crate::client::Session;
+use crate::outbox::Bound;
 use hub::HubService;
+use watchers::{LimitExceeded, Watchers};
 
 /// See the module.
 pub(crate) struct Presences {
@@ -49,18 +49,18 @@ pub(crate) struct Presences {
 
 struct State {
     devices: Devices,
-    audience: Audience,
-    asked: Subscription,
+    watchers: Watchers,
+    subscription: Subscription,
     /// What the hub is still to be told.
-    untold: VecDeque<Told>,
+    unsent: VecDeque<Told>,
     /// The hub has heard of everybody who is here.
-    has_told_all: bool,
+    has_sent_snapshot: bool,
     ended: EndedSessions,
     /// By the number of the session.
     resuming: HashMap<u64, resume::Resuming>,
 }
 
-fn name_of(actor: &Actor) -> TenantUser {
+fn user_key(actor: &Actor) -> TenantUser {
     (actor.tenant.clone(), actor.user.clone())
 }
 
@@ -74,10 +74,10 @@ impl Presences {
     ) -> Arc<Self> {
         let state = State {
             devices: Devices::default(),
-            audience: Audience::new(bound),
-            asked: Subscription::default(),
-            untold: VecDeque::new(),
-            has_told_all: false,
+            watchers: Watchers::new(bound),
+            subscription: Subscription::default(),
+            unsent: VecDeque::new(),
+            has_sent_snapshot: false,
             ended: EndedSessions::default(),
             resuming: HashMap::new(),
         };
@@ -116,31 +116,31 @@ impl Presences {
 
     /// A session has begun.
     pub(crate) fn begin(&self, session: &Session) {
-        let (now_ms, user) = (self.now_ms(), name_of(&session.actor));
+        let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.lock();
         state.devices.come(&user, session.number, now_ms);
-        if let Some(allowed) = session.allowed() {
-            state.devices.allow(&user, allowed.privacy.clone(), now_ms);
+        if let Some(privacy_settings) = session.privacy_settings() {
+            state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
         }
         self.work.notify_one();
     }
 
     /// It is known what the user of a session lets others see, and whom they do not want to see.
     pub(crate) fn allow(&self, session: &Session) {
-        let Some(allowed) = session.allowed() else { return };
-        let (now_ms, user) = (self.now_ms(), name_of(&session.actor));
+        let Some(privacy_settings) = session.privacy_settings() else { return };
+        let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.lock();
         if state.devices.has(&user) {
-            state.devices.allow(&user, allowed.privacy.clone(), now_ms);
+            state.devices.allow(&user, privacy_settings.privacy.clone(), now_ms);
             self.work.notify_one();
         }
-        state.audience.look_again(session);
+        state.watchers.refresh(session);
     }
 
     /// A user has changed it, perhaps without a session anywhere.
-    pub(crate) fn allow_away(&self, actor: &Actor, privacy: Privacy) {
+    pub(crate) fn update_privacy(&self, actor: &Actor, privacy: Privacy) {
         let now_ms = self.now_ms();
-        self.lock().devices.allow(&name_of(actor), Arc::new(privacy), now_ms);
+        self.lock().devices.allow(&user_key(actor), Arc::new(privacy), now_ms);
         self.work.notify_one();
     }
 
@@ -148,10 +148,10 @@ impl Presences {
     pub(crate) fn set(&self, session: &Session, presence: Presence) {
         let now = (self.now_ms(), unix_ms());
         let mut state = self.lock();
-        if let Some(said) = state.resuming.get_mut(&session.number) {
-            said.has_set_state = true;
+        if let Some(resuming) = state.resuming.get_mut(&session.number) {
+            resuming.has_set_state = true;
         }
-        state.devices.set(&name_of(&session.actor), session.number, presence, now);
+        state.devices.set(&user_key(&session.actor), session.number, presence, now);
         self.work.notify_one();
     }
 
@@ -162,24 +162,24 @@ impl Presences {
     pub(crate) fn watch(&self, session: &Arc<Session>, users: Vec<UserId>) -> Result<(), Refusal> {
         let now_ms = self.now_ms();
         let mut state = self.lock();
-        let ask = state.audience.watch(session, users, now_ms).map_err(|TooMany| {
+        let new_users = state.watchers.watch(session, users, now_ms).map_err(|LimitExceeded| {
             let most = wire::limits::PRESENCE_WATCHES;
             Refusal::new(ErrorCode::TooLarge, format!("a session watches at most {most} users"))
         })?;
-        ask.into_iter().for_each(|user| state.asked.watch(user));
+        new_users.into_iter().for_each(|user| state.subscription.watch(user));
         self.work.notify_one();
         Ok(())
     }
 
     /// A session has a direct conversation with this user.
-    pub(crate) fn meet(&self, session: &Arc<Session>, user: UserId) {
+    pub(crate) fn add_direct_peer(&self, session: &Arc<Session>, user: UserId) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
         if session.outbox.is_closed() {
             return;
         }
-        if let Some(user) = state.audience.meet(session, user, now_ms) {
-            state.asked.watch(user);
+        if let Some(user) = state.watchers.add_direct_peer(session, user, now_ms) {
+            state.subscription.watch(user);
             self.work.notify_one();
         }
     }
@@ -187,13 +187,13 @@ impl Presences {
     /// The inverse of [`Presences::watch`].
     pub(crate) fn unwatch(&self, session: &Session, users: &[UserId]) {
         let mut state = self.lock();
-        if let Some(said) = state.resuming.get_mut(&session.number) {
-            let room = wire::limits::PRESENCE_WATCHES - said.unwatched.len();
-            said.unwatched.extend(users.iter().take(room).cloned());
+        if let Some(resuming) = state.resuming.get_mut(&session.number) {
+            let room = wire::limits::PRESENCE_WATCHES - resuming.unwatched.len();
+            resuming.unwatched.extend(users.iter().take(room).cloned());
         }
         for user in users {
-            if let Some(user) = state.audience.unwatch(session, user) {
-                state.asked.unwatch(&user);
+            if let Some(user) = state.watchers.unwatch(session, user) {
+                state.subscription.unwatch(&user);
             }
         }
         self.work.notify_one();
@@ -203,15 +203,15 @@ impl Presences {
     pub(crate) fn end(&self, session: &Session) {
         let now = (self.now_ms(), unix_ms());
         let mut state = self.lock();
-        let user = name_of(&session.actor);
+        let user = user_key(&session.actor);
         if let Some(device) = state.device(&user, session.number) {
-            let expires_ms = now.0 + self.kept_ms(&session.actor.tenant);
+            let expires_ms = now.0 + self.retention_ms(&session.actor.tenant);
             state.ended.keep(user.clone(), session.ticket, device, expires_ms);
         }
         state.resuming.remove(&session.number);
         state.devices.leave(&user, session.number, now);
-        for user in state.audience.end(session) {
-            state.asked.unwatch(&user);
+        for user in state.watchers.end(session) {
+            state.subscription.unwatch(&user);
         }
         self.work.notify_one();
     }
@@ -220,37 +220,37 @@ impl Presences {
     pub(crate) fn tick(&self) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
-        state.audience.tick(now_ms);
+        state.watchers.tick(now_ms);
         state.ended.expire(now_ms);
     }
 
     /// A session was too slow for some changes, and has room again.
     pub(crate) fn repeat(&self, session: &Session) {
-        self.lock().audience.repeat(session);
+        self.lock().watchers.repeat(session);
     }
 }
 
 /// Asks and tells the hub of this edge's own region.
-impl link::Asks for Presences {
+impl link::HubClient for Presences {
     fn begin_stream(&self) {
         let mut state = self.lock();
-        state.asked.begin_stream();
-        state.untold = state.devices.told().collect();
-        state.has_told_all = false;
+        state.subscription.begin_stream();
+        state.unsent = state.devices.told().collect();
+        state.has_sent_snapshot = false;
     }
 
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
         let now_ms = self.now_ms();
         let mut state = self.lock();
         let due = state.devices.take_due(now_ms);
-        state.untold.extend(due);
+        state.unsent.extend(due);
         let mut frames = Vec::new();
-        if !state.untold.is_empty() || !state.has_told_all {
-            let is_all = !state.has_told_all;
-            frames.push(devices::tell(&mut state.untold, is_all));
-            state.has_told_all |= state.untold.is_empty();
+        if !state.unsent.is_empty() || !state.has_sent_snapshot {
+            let is_all = !state.has_sent_snapshot;
+            frames.push(devices::tell(&mut state.unsent, is_all));
+            state.has_sent_snapshot |= state.unsent.is_empty();
         }
-        frames.extend(state.asked.frame());
+        frames.extend(state.subscription.frame());
         if frames.is_empty() {
             let due = state.devices.next_due_ms();
             return Err(due.map(|due| Duration::from_millis(due.saturating_sub(now_ms))));
@@ -258,17 +258,17 @@ impl link::Asks for Presences {
         Ok(frames)
     }
 
-    fn heard(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
+    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
         let mut state = self.lock();
-        let State { asked, audience, .. } = &mut *state;
+        let State { subscription, watchers, .. } = &mut *state;
         for (number, privacy) in privacy {
-            if let Some(user) = asked.user(number) {
-                audience.allow(user, privacy);
+            if let Some(user) = subscription.user(number) {
+                watchers.allow(user, privacy);
             }
         }
         for (number, presence) in users {
-            if let Some(user) = asked.user(number) {
-                audience.heard(user, presence);
+            if let Some(user) = subscription.user(number) {
+                watchers.on_changed(user, presence);
             }
         }
     }

@@ -5,69 +5,82 @@
 //! The edge does not depend on any of it. While the state does not answer, each edge counts for
 //! itself, and afterwards it tells again what is missing.
 
-mod turn;
+mod sync;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use region_cache::{EdgeRun, Regional, SessionEntry, SoftState, UserKey};
-use topology::{Serve, World};
+use topology::Serve;
 use wire::command::Actor;
-use wire::{NodeId, TenantId, ZoneId};
+use wire::{TenantId, ZoneId};
 
-use crate::rates::device_type;
-use crate::session::state::Session;
-pub(crate) use turn::run;
+use crate::admission::Admission;
+use crate::admission::rates::device_type;
+use crate::client::Session;
+use crate::client::registry::Registry;
+use crate::env::Env;
+pub(crate) use sync::run;
 
 /// Sessions that wait to be told of. Full: one that was opened is told of with its neighbours within
 /// half a minute; one that has ended is forgotten by itself.
-const NEWS_MAX: usize = 16_384;
+const UNPUBLISHED_MAX: usize = 16_384;
 
 /// See the module.
 pub(crate) struct Region {
     /// This edge, since its start.
     run: EdgeRun,
-    world: Arc<World>,
+    env: Arc<Env>,
+    admission: Arc<Admission>,
+    sessions: Arc<Registry>,
     /// Those whose tenants it may serve.
     zones: BTreeMap<ZoneId, Zone>,
-    news: Mutex<News>,
+    unpublished: Mutex<Unpublished>,
 }
 
 /// What is known of a zone here.
 struct Zone {
     state: Arc<dyn SoftState>,
     /// The edges that live, as told with the last beat.
-    living: Mutex<Arc<BTreeSet<EdgeRun>>>,
+    live_edges: Mutex<Arc<BTreeSet<EdgeRun>>>,
 }
 
 /// Sessions that the others have not been told of.
 #[derive(Default)]
-struct News {
+struct Unpublished {
     opened: Vec<SessionEntry>,
     ended: Vec<SessionEntry>,
 }
 
 impl Zone {
-    fn living(&self) -> MutexGuard<'_, Arc<BTreeSet<EdgeRun>>> {
-        self.living.lock().unwrap_or_else(PoisonError::into_inner)
+    fn live_edges(&self) -> MutexGuard<'_, Arc<BTreeSet<EdgeRun>>> {
+        self.live_edges.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 impl Region {
-    pub(crate) fn new(node: &NodeId, world: &Arc<World>, regional: &Regional) -> Self {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        admission: &Arc<Admission>,
+        sessions: &Arc<Registry>,
+        regional: &Regional,
+    ) -> Arc<Self> {
+        let Env { node, world, .. } = &**env;
         let served = world.zones.iter().map(|zone| zone.id);
         let served = served.filter(|zone| world.edge_serves(node.region, *zone) == Serve::Yes);
-        let zone = |id| (id, Zone { state: regional.zone(id), living: Mutex::default() });
-        Self {
+        let zone = |id| (id, Zone { state: regional.zone(id), live_edges: Mutex::default() });
+        Arc::new(Self {
             run: EdgeRun { edge: node.clone(), number: rand::random() },
             zones: served.map(zone).collect(),
-            world: world.clone(),
-            news: Mutex::default(),
-        }
+            env: env.clone(),
+            admission: admission.clone(),
+            sessions: sessions.clone(),
+            unpublished: Mutex::default(),
+        })
     }
 
     fn zone(&self, tenant: &TenantId) -> Option<&Zone> {
-        self.zones.get(&self.world.tenancy(tenant)?.zone)
+        self.zones.get(&self.env.world.tenancy(tenant)?.zone)
     }
 
     /// The soft state for a tenant's users.
@@ -77,7 +90,7 @@ impl Region {
 
     /// How many edges live, with this one. 0: nobody says.
     pub(crate) fn edges(&self) -> usize {
-        self.zones.values().map(|zone| zone.living().len()).max().unwrap_or(0)
+        self.zones.values().map(|zone| zone.live_edges().len()).max().unwrap_or(0)
     }
 
     /// Whether this is the session's own edge.
@@ -86,11 +99,16 @@ impl Region {
     }
 
     /// How the others know a session. Its device may have no name.
-    fn entry(&self, actor: &Actor, (number, since_ms): (u64, u64), is_named: bool) -> SessionEntry {
+    fn entry(
+        &self,
+        actor: &Actor,
+        (number, since_ms): (u64, u64),
+        has_device_id: bool,
+    ) -> SessionEntry {
         let Actor { tenant, user, device } = actor;
         SessionEntry {
             user: UserKey { tenant: tenant.clone(), user: user.clone() },
-            device: device.clone().filter(|_| is_named),
+            device: device.clone().filter(|_| has_device_id),
             device_type: device_type(device.as_ref()).to_owned(),
             run: self.run.clone(),
             number,
@@ -104,26 +122,26 @@ impl Region {
         self: &Arc<Self>,
         actor: &Actor,
         (number, since_ms): (u64, u64),
-        most: u32,
+        max: u32,
     ) -> Option<Registration> {
         let session = self.entry(actor, (number, since_ms), actor.device.is_some());
         let Some(zone) = self.zone(&actor.tenant) else { return Some(Registration(None)) };
-        let living = zone.living().clone();
-        if living.len() < 2 {
+        let live_edges = zone.live_edges().clone();
+        if live_edges.len() < 2 {
             // The edge itself has counted all that there are.
             return Some(Registration(None));
         }
         // Before the question: whoever stops waiting leaves nothing behind.
         let registration = Registration(Some((self.clone(), session.clone())));
-        let is_admitted = zone.state.admit(&session, most, &living).await.unwrap_or(true);
+        let is_admitted = zone.state.admit(&session, max, &live_edges).await.unwrap_or(true);
         is_admitted.then_some(registration)
     }
 
     /// A session has begun.
     pub(crate) fn note_opened(&self, session: &Session) {
-        let mut news = self.news();
-        if news.opened.len() < NEWS_MAX {
-            news.opened.push(self.entry_of(session));
+        let mut unpublished = self.unpublished();
+        if unpublished.opened.len() < UNPUBLISHED_MAX {
+            unpublished.opened.push(self.entry_of(session));
         }
     }
 
@@ -133,18 +151,18 @@ impl Region {
     }
 
     fn note_gone(&self, session: SessionEntry) {
-        let mut news = self.news();
-        if news.ended.len() < NEWS_MAX {
-            news.ended.push(session);
+        let mut unpublished = self.unpublished();
+        if unpublished.ended.len() < UNPUBLISHED_MAX {
+            unpublished.ended.push(session);
         }
     }
 
     fn entry_of(&self, session: &Session) -> SessionEntry {
-        self.entry(&session.actor, (session.number, session.since_ms), session.is_named)
+        self.entry(&session.actor, (session.number, session.since_ms), session.has_device_id)
     }
 
-    fn news(&self) -> MutexGuard<'_, News> {
-        self.news.lock().unwrap_or_else(PoisonError::into_inner)
+    fn unpublished(&self) -> MutexGuard<'_, Unpublished> {
+        self.unpublished.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 

@@ -7,80 +7,180 @@
 //! answers come back through its outbox. It must never drop a message: what the outbox cannot take
 //! becomes a mark from which the [backfill](crate::backfill) goes on.
 
-pub(crate) mod encoded;
-pub(crate) mod frame;
-pub(crate) mod outbox;
-pub(crate) mod reading;
-pub(crate) mod registry;
+pub(crate) mod peers;
 pub(crate) mod requests;
-pub(crate) mod resume;
-mod send_queues;
+mod resume;
 mod start;
-pub(crate) mod state;
-pub(crate) mod tickets;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
+use conversation::delivery::Settling;
 use limits::Permit;
+use tasks::clock::unix_ms;
+use wire::client::request::SyncAfter;
+use wire::command::Actor;
+use wire::{ConversationId, UserId};
 
-use crate::backfill;
-use crate::delivery::recipient::Listen;
-use crate::gate::standing;
-use crate::gate::storm::Start;
-use crate::rates::Devices;
-use crate::region::Registration;
-use crate::shared::Shared;
-use state::Session;
+use crate::admission::handshakes::HandshakePermit;
+use crate::admission::rates::DeviceGroup;
+use crate::admission::{Admission, too_many_sessions};
+use crate::auth::Auth;
+use crate::backfill::{self, Backfills};
+use crate::client::backfill_queue::BackfillRequest;
+use crate::client::registry::Registry;
+use crate::client::{Session, TOKEN_WITHDRAWN};
+use crate::delivery::dispatcher::{Dispatcher, Observer};
+use crate::delivery::effects::Backfill;
+use crate::delivery::recipient::ProgressCallback;
+use crate::env::Env;
+use crate::presence::Presences;
+use crate::problem::Refused;
+use crate::region::{Region, Registration};
+use crate::route::Route;
 
-/// What a session that is about to be holds.
+/// The handle of the session layer. A transport calls [`admit`](Self::admit),
+/// [`create`](Self::create), [`begin`](Self::begin) and [`end`](Self::end), in this order.
+pub(crate) struct Sessions {
+    env: Arc<Env>,
+    auth: Arc<Auth>,
+    admission: Arc<Admission>,
+    region: Arc<Region>,
+    dispatcher: Arc<Dispatcher>,
+    route: Arc<Route<Dispatcher>>,
+    presences: Arc<Presences>,
+    pub(crate) backfills: Arc<Backfills>,
+    pub(crate) registry: Arc<Registry>,
+    next_number: AtomicU64,
+}
+
+/// The permits of an admitted session that has not begun yet. Dropping it releases them.
 pub(crate) struct Starting {
-    /// To be among those that start.
-    pub(crate) start: Start,
-    /// Among those of its user.
-    pub(crate) place: Permit<Devices>,
-    /// And among those at other edges.
-    pub(crate) registration: Registration,
-    /// Its number here, and when it was admitted, milliseconds since 1970.
-    pub(crate) name: (u64, u64),
+    handshake: HandshakePermit,
+    device: Permit<DeviceGroup>,
+    /// Counts the session at the region's other edges.
+    registration: Registration,
+    /// The session number and the time of admission, in Unix milliseconds.
+    id: (u64, u64),
 }
 
-/// Begins a session: its events come, and `hello` waits in its outbox. Events are held back until
-/// the client has said what it has. `listen` is told of the user's conversations.
-pub(crate) async fn begin(
-    shared: &Arc<Shared>,
-    session: &Arc<Session>,
-    starting: Box<Starting>,
-    listen: Listen,
-) {
-    shared.sessions.insert(session);
-    // Its key may have been withdrawn since the token was checked.
-    if !shared.verifier().trusts(session.signed_by()) {
-        session.outbox.close(state::TOKEN_WITHDRAWN);
+impl Sessions {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        auth: &Arc<Auth>,
+        admission: &Arc<Admission>,
+        region: &Arc<Region>,
+        dispatcher: &Arc<Dispatcher>,
+        presences: &Arc<Presences>,
+        registry: Arc<Registry>,
+    ) -> Arc<Self> {
+        let sessions = Arc::new(Self {
+            env: env.clone(),
+            auth: auth.clone(),
+            admission: admission.clone(),
+            region: region.clone(),
+            dispatcher: dispatcher.clone(),
+            route: dispatcher.route.clone(),
+            presences: presences.clone(),
+            backfills: Backfills::new(env, admission, region, dispatcher),
+            registry,
+            next_number: AtomicU64::new(0),
+        });
+        dispatcher.set_observer(Arc::<Self>::downgrade(&sessions));
+        sessions
     }
-    let Starting { start: permit, place, registration, name: _ } = *starting;
-    place.forget();
-    registration.keep();
-    shared.region.note_opened(session);
-    start::start(shared, session, listen).await;
-    drop(permit);
-    standing::recheck(shared, session);
-    shared.presences.begin(session);
+
+    /// Admits another session of a user, within the limits of this edge and of its region.
+    pub(crate) async fn admit(&self, actor: &Actor) -> Result<Box<Starting>, Refused> {
+        let (device, handshake) = self.admission.acquire_session(actor, self.registry.len())?;
+        let max = self.admission.sessions_max(&actor.tenant);
+        let id = (self.next_number.fetch_add(1, Ordering::Relaxed), unix_ms());
+        let mut registration = self.region.admit(actor, id, max).await;
+        if registration.is_none() {
+            // The region may still count sessions that have ended here.
+            self.region.flush().await;
+            registration = self.region.admit(actor, id, max).await;
+        }
+        let registration = registration.ok_or_else(|| too_many_sessions(actor))?;
+        Ok(Box::new(Starting { handshake, device, registration, id }))
+    }
+
+    /// Creates the state of an admitted session from verified claims.
+    pub(crate) fn create(&self, claims: auth::Claims, starting: &Starting) -> Arc<Session> {
+        let auth::Claims { tenant, user, device, session_exp_ms, signed_by, .. } = claims;
+        let expires_ms = self.env.limits.session_ends_ms(session_exp_ms, unix_ms());
+        let actor = Actor { tenant, user, device };
+        let account = self.dispatcher.outboxes.account(&actor);
+        let credential = (expires_ms, signed_by);
+        tracing::debug!(session = starting.id.0, "session started");
+        let session =
+            Arc::new(Session::new(starting.id, actor, credential, self.env.now_ms(), account));
+        self.auth.watch_bot(&session);
+        session
+    }
+
+    /// Registers a session, subscribes it to its conversations and queues `hello`. Events are held
+    /// back until the client has had a chance to sync. `on_progress` receives the user's conversations.
+    pub(crate) async fn begin(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        starting: Box<Starting>,
+        on_progress: ProgressCallback,
+    ) {
+        self.registry.insert(session);
+        // The key may have been withdrawn since the token was verified.
+        if !self.auth.verifier().trusts(session.signed_by()) {
+            session.outbox.close(TOKEN_WITHDRAWN);
+        }
+        let Starting { handshake, device, registration, id: _ } = *starting;
+        device.forget();
+        registration.keep();
+        self.region.note_opened(session);
+        start::start(self, session, on_progress).await;
+        drop(handshake);
+        self.auth.recheck_suspension(session);
+        self.presences.begin(session);
+    }
+
+    /// Starts sending a session the changes after the given positions, followed by `sync.done`.
+    pub(crate) fn sync(
+        &self,
+        session: &Arc<Session>,
+        re: Option<String>,
+        after: BTreeMap<ConversationId, SyncAfter>,
+    ) {
+        session.begin_requests(backfill::weight(after.len()));
+        // The sync must be counted before the backfill task can see it.
+        session.outbox.settle(Settling::sync);
+        self.backfills.request(session, BackfillRequest::Sync { re, after });
+    }
+
+    /// Ends a session and releases everything it holds.
+    pub(crate) fn end(&self, session: &Session) {
+        self.registry.remove(session);
+        self.admission.release_session(&session.actor);
+        self.region.note_ended(session);
+        session.outbox.end();
+        // End the outbox first: while it is open, other tasks may still add presence watches.
+        self.presences.end(session);
+        session.backfill.end();
+        for conversation in session.end_attached() {
+            self.route.interest(&conversation, |interest| interest.detach(&conversation));
+        }
+    }
 }
 
-/// Ends a session: nothing more reaches it.
-pub(crate) fn end(shared: &Shared, session: &Session) {
-    shared.sessions.remove(session);
-    shared.places.release(&Devices::of(&session.actor));
-    shared.region.note_ended(session);
-    session.outbox.end();
-    // After the outbox: whoever finds that open may still add to what ends here.
-    shared.presences.end(session);
-    backfill::end(session);
-    detach(shared, session);
-}
+impl Observer for Sessions {
+    fn backfill_needed(&self, Backfill { session, conversation, have, slow }: Backfill) {
+        self.backfills.request(&session, BackfillRequest::Behind { conversation, have, slow });
+    }
 
-fn detach(shared: &Shared, session: &Session) {
-    for conversation in session.end_attached() {
-        shared.route.interest(&conversation, |interest| interest.detach(&conversation));
+    fn direct_peer(&self, session: &Arc<Session>, user: UserId) {
+        self.presences.add_direct_peer(session, user);
+    }
+
+    fn settings_read(&self, session: &Session) {
+        self.presences.allow(session);
     }
 }

@@ -1,6 +1,25 @@
-//! How bytes reach a client. A transport stands below a [session](crate::session): it hands the
-//! client's frames to [`requests`](crate::session::requests) and writes what the
-//! [outbox](crate::session::outbox) holds. It decides nothing.
+//! Transports carry the frames of a [session](crate::session) to and from its client. A transport
+//! passes inbound frames to [`requests`](crate::session::requests) and writes out the
+//! [outbox](crate::outbox). It contains no protocol logic.
 
-pub(crate) mod plain;
+mod http;
 pub(crate) mod websocket;
+
+use std::sync::Arc;
+
+use axum::Router;
+use axum::routing::get;
+
+use crate::shared::Shared;
+use websocket::upgrade::{self, IntoStream};
+
+/// Returns the routes that open a session.
+pub(crate) fn routes(into_stream: IntoStream) -> Router<Arc<Shared>> {
+    Router::new()
+        .route(
+            "/v1/stream",
+            get(move |state, request| upgrade::stream(state, request, into_stream)),
+        )
+        .route("/v1/events", get(http::events::events))
+        .route("/v1/poll", get(http::poll::poll))
+}

@@ -11,6 +11,6 @@ use crate::shared::Shared;
 pub(super) fn with_token(shared: &Shared, tenant: &TenantId, reply: &[u8]) -> Option<Vec<u8>> {
     let mut bot: Map<String, Value> = serde_json::from_slice(reply).ok()?;
     let user = UserId::deserialize(bot.get("user_id")?).ok()?;
-    bot.insert("token".into(), shared.verifier().issue_bot(tenant, &user, unix_ms()).into());
+    bot.insert("token".into(), shared.auth.verifier().issue_bot(tenant, &user, unix_ms()).into());
     serde_json::to_vec(&bot).ok()
 }

@@ -12,8 +12,8 @@ use http::uri::Authority;
 use http::{HeaderValue, Method, Version};
 use tower_http::cors::{AllowHeaders, AllowOrigin, CorsLayer};
 
-use super::problem::Refused;
-use crate::options::Origins;
+use crate::extract::allows_origin;
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// A browser remembers so long what it may send.
@@ -25,27 +25,22 @@ pub(super) fn cors(shared: &Arc<Shared>) -> CorsLayer {
     let methods =
         [Method::GET, Method::HEAD, Method::POST, Method::PUT, Method::PATCH, Method::DELETE];
     CorsLayer::new()
-        .allow_origin(AllowOrigin::predicate(move |origin, _| allows(&origins, origin)))
+        .allow_origin(AllowOrigin::predicate(move |origin, _| allows_origin(&origins, origin)))
         .allow_methods(methods)
         .allow_headers(AllowHeaders::mirror_request())
         .expose_headers([RETRY_AFTER, WWW_AUTHENTICATE, CONTENT_RANGE])
         .max_age(PREFLIGHT_AGE)
 }
 
-/// Whether pages of this origin may use the edge.
-pub(crate) fn allows(origins: &Origins, origin: &HeaderValue) -> bool {
-    origin.to_str().is_ok_and(|origin| origins(origin))
-}
-
 /// Refuses a request of HTTP/1.1 without exactly one host, and any with two.
-pub(super) async fn one_host(request: Request, next: Next) -> Response {
+pub(super) async fn require_single_host(request: Request, next: Next) -> Response {
     let mut hosts = request.headers().get_all(HOST).iter();
-    let is_good = match (hosts.next(), hosts.next()) {
+    let is_valid = match (hosts.next(), hosts.next()) {
         (Some(host), None) => is_host(host),
         (None, _) => request.version() != Version::HTTP_11,
         (Some(_), Some(_)) => false,
     };
-    if is_good {
+    if is_valid {
         return next.run(request).await;
     }
     Refused::bad_request("a request names its host once (RFC 9112, section 3.2)").into_response()
@@ -62,7 +57,7 @@ mod tests {
 
     #[test]
     fn a_host_is_a_name_or_a_number_perhaps_with_a_port() {
-        for (host, is_good) in [
+        for (host, is_valid) in [
             ("", true),
             ("edge.example.org", true),
             ("127.0.0.1:8080", true),
@@ -71,7 +66,7 @@ mod tests {
             ("two hosts", false),
             ("edge/path", false),
         ] {
-            assert_eq!(is_host(&HeaderValue::from_static(host)), is_good, "{host:?}");
+            assert_eq!(is_host(&HeaderValue::from_static(host)), is_valid, "{host:?}");
         }
     }
 }

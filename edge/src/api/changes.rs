@@ -10,17 +10,17 @@ use wire::client::http::ChangesResponse;
 use wire::command::{Answer, Delivery, Query};
 use wire::limits;
 
-use super::extract::{self, InPath, With};
 use super::messages::PAGE_BYTES;
 use super::page;
-use super::problem::Refused;
-use crate::session::frame::internal;
+use crate::extract::{self, PathParam, UserWithParams};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// Which changes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct After {
+pub(crate) struct ChangesParams {
     #[serde(default)]
     after_ver: u64,
     limit: Option<u16>,
@@ -31,18 +31,18 @@ pub(crate) struct After {
 
 pub(crate) async fn changes(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: After { after_ver, limit, at_least_ver } }: With<After>,
-    path: InPath,
+    UserWithParams { user, parameters: ChangesParams { after_ver, limit, at_least_ver } }: UserWithParams<ChangesParams>,
+    path: PathParam,
 ) -> Result<Response, Refused> {
     let id = path.conversation(&shared, &user)?;
     let limit = extract::limit(limit, limits::HISTORY_PAGE_DEFAULT, limits::HISTORY_PAGE_MAX)?;
-    let held = page::hold(&shared, &user.actor, PAGE_BYTES).await?;
+    let reservation = page::reserve(&shared, &user.actor, PAGE_BYTES).await?;
     let query = Query::Changes { after_ver, limit };
     let reader = user.actor.user.clone();
     // Who has seen more than a replica is answered by the home.
     let as_of = at_least_ver.max(after_ver);
     let Answer::Changes { changes, head_ver } =
-        shared.route.read(id, user.actor, query, as_of).await?
+        shared.dispatcher.read(id, user.actor, query, as_of).await?
     else {
         return Err(internal().into());
     };
@@ -50,11 +50,11 @@ pub(crate) async fn changes(
     // Of some changes clients are not told: the page covers them all the same.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let seen = |delivery: Delivery| {
-        let event = shared.route.encoder.encode(delivery);
+        let event = shared.dispatcher.encoder.encode(delivery);
         let json = event.seen_by(&reader)?.json().to_vec();
         RawValue::from_string(String::from_utf8(json).ok()?).ok()
     };
-    let bytes = changes.iter().map(|delivery| page::weight(&delivery.change)).sum();
+    let bytes = changes.iter().map(|delivery| page::json_size(&delivery.change)).sum();
     let empty = ChangesResponse { changes: Vec::new(), ver, has_more: ver < head_ver };
-    Ok(page::respond(held, empty, changes.into_iter().filter_map(seen), bytes).await)
+    Ok(page::respond(reservation, empty, changes.into_iter().filter_map(seen), bytes).await)
 }

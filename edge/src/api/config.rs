@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use axum::Extension;
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::{FromRequest as _, Request, State};
 use http::header::ORIGIN;
 use http::{HeaderValue, Uri};
@@ -16,9 +16,9 @@ use wire::client::http::{
 use wire::version::Feature;
 use wire::{ErrorCode, TenantId, service};
 
-use super::extract::{Json, Nothing, Parameters, user_id};
-use super::problem::Refused;
-use crate::gate::listener::FromLoopback;
+use crate::extract::authenticate::FromLoopback;
+use crate::extract::{Json, NoParams, Parameters, user_id};
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// A development token is good for so long, seconds.
@@ -38,21 +38,21 @@ const FEATURES: [(Feature, &[&str]); 6] = [
 pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
     uri: Uri,
-) -> Result<Out<ConfigResponse>, Refused> {
-    Parameters::<Nothing>::of(&uri)?;
-    let edges = (shared.edges)().into_iter();
+) -> Result<JsonResponse<ConfigResponse>, Refused> {
+    Parameters::<NoParams>::of(&uri)?;
+    let edges = (shared.env.edges)().into_iter();
     let edges =
-        edges.map(|(region, url)| EdgeEntry { region: shared.world.region_name(region), url });
-    let issuers = shared.world.sign_ins().into_iter().map(|(issuer, client)| {
+        edges.map(|(region, url)| EdgeEntry { region: shared.env.world.region_name(region), url });
+    let issuers = shared.env.world.sign_ins().into_iter().map(|(issuer, client)| {
         let PublicClient { name, client_id, scopes, resource } = client;
         IssuerEntry { name, issuer, client_id, scopes, resource }
     });
-    let features = FEATURES.iter().filter(|(needs, _)| shared.route.mesh.lacking(*needs).is_none());
-    let services = service::NAMES.iter().filter(|name| is_offered(&shared.route.mesh, name));
-    Ok(Out(ConfigResponse {
-        region: shared.region_name.clone(),
+    let features = FEATURES.iter().filter(|(needs, _)| shared.env.mesh.lacking(*needs).is_none());
+    let services = service::NAMES.iter().filter(|name| is_offered(&shared.env.mesh, name));
+    Ok(JsonResponse(ConfigResponse {
+        region: shared.env.region_name.clone(),
         edges: edges.collect(),
-        dev_login: shared.dev_login.is_some(),
+        dev_login: shared.auth.dev_login.is_some(),
         issuers: issuers.collect(),
         features: features
             .flat_map(|(_, names)| *names)
@@ -67,29 +67,29 @@ pub(super) async fn dev_token(
     State(shared): State<Arc<Shared>>,
     local: Option<Extension<FromLoopback>>,
     request: Request,
-) -> Result<Out<DevTokenResponse>, Refused> {
-    let (Some(issuer), Some(_)) = (&shared.dev_login, local) else {
+) -> Result<JsonResponse<DevTokenResponse>, Refused> {
+    let (Some(issuer), Some(_)) = (&shared.auth.dev_login, local) else {
         return Err(Refused::new(ErrorCode::NotFound, "no such path"));
     };
     // Any page that is open in a browser here comes from this machine, too.
-    if !request.headers().get(ORIGIN).is_none_or(is_here) {
+    if !request.headers().get(ORIGIN).is_none_or(is_local_origin) {
         return Err(Refused::new(ErrorCode::Forbidden, "only for pages of this machine"));
     }
-    Parameters::<Nothing>::of(request.uri())?;
+    Parameters::<NoParams>::of(request.uri())?;
     let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;
     let user = user_id(&user)?;
     let tenant = match tenant {
         Some(name) => TenantId::new(name).ok(),
-        None => shared.world.tenants.first().map(|tenant| tenant.id.clone()),
+        None => shared.env.world.tenants.first().map(|tenant| tenant.id.clone()),
     };
-    let tenant = tenant.filter(|tenant| shared.world.tenancy(tenant).is_some());
+    let tenant = tenant.filter(|tenant| shared.env.world.tenancy(tenant).is_some());
     let tenant = tenant.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such tenant"))?;
     let now = unix_ms();
     let token = issuer.issue_with_roles(&tenant, &user, None, &roles, DEV_TOKEN_S, now);
-    Ok(Out(DevTokenResponse { token, expires_at_ms: now + DEV_TOKEN_S * 1_000 }))
+    Ok(JsonResponse(DevTokenResponse { token, expires_at_ms: now + DEV_TOKEN_S * 1_000 }))
 }
 
-fn is_here(origin: &HeaderValue) -> bool {
+fn is_local_origin(origin: &HeaderValue) -> bool {
     let origin = origin.to_str().ok().and_then(|origin| origin.parse::<Uri>().ok());
     origin.is_some_and(|origin| matches!(origin.host(), Some("localhost" | "127.0.0.1" | "[::1]")))
 }

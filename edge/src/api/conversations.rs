@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use axum::response::{IntoResponse, Response};
 use http::StatusCode;
@@ -14,11 +14,11 @@ use wire::command::{Actor, Answer, Query, Refusal, UserCommand};
 use wire::version::{self, Feature};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
-use super::extract::{InPath, Json, User, With, user_id, user_ids};
-use super::problem::Refused;
-use crate::known;
-use crate::rates::Asked;
-use crate::session::frame::internal;
+use crate::admission::rates::RequestKind;
+use crate::extract::{Json, PathParam, User, UserWithParams, user_id, user_ids};
+use crate::known_users;
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// How long a new conversation waits for the count of those before it.
@@ -30,7 +30,7 @@ pub(super) fn group(
     answer: Result<Answer, Refusal>,
 ) -> Result<(GroupPayload, bool), Refused> {
     match answer? {
-        Answer::View { view, created } => Ok((shared.route.encoder.group(&view), created)),
+        Answer::View { view, created } => Ok((shared.dispatcher.encoder.group(&view), created)),
         _ => Err(internal().into()),
     }
 }
@@ -47,20 +47,20 @@ pub(crate) async fn open(
         ));
     }
     let with = user_id(&request.user_id)?;
-    let id = shared.world.direct_id(&user.actor.tenant, &user.actor.user, &with);
+    let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &with);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
     // One that is there already counts against no limit.
     match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {}
-        there => return Ok(Out(group(&shared, there)?.0).into_response()),
+        existing => return Ok(JsonResponse(group(&shared, existing)?.0).into_response()),
     }
-    shared.rates.take(&user.actor, Asked::Conversation)?;
-    has_room(&shared, &user.actor).await?;
-    known::check(&shared, &user.actor, std::slice::from_ref(&with)).await?;
+    shared.admission.rates.take(&user.actor, RequestKind::Conversation)?;
+    check_conversation_quota(&shared, &user.actor).await?;
+    known_users::check(&shared.route, &user.actor, std::slice::from_ref(&with)).await?;
     let answer = shared.route.command(id, user.actor, UserCommand::OpenDirect { with }).await;
     let (group, created) = group(&shared, answer)?;
     let status = if created { StatusCode::CREATED } else { StatusCode::OK };
-    Ok((status, Out(group)).into_response())
+    Ok((status, JsonResponse(group)).into_response())
 }
 
 /// `POST /v1/groups`
@@ -68,16 +68,17 @@ pub(crate) async fn create_group(
     State(shared): State<Arc<Shared>>,
     user: User,
     Json(request): Json<CreateGroup>,
-) -> Result<(StatusCode, Out<GroupPayload>), Refused> {
+) -> Result<(StatusCode, JsonResponse<GroupPayload>), Refused> {
     let CreateGroup { name, members, kind, home_region, durability } = request;
     let kind = kind.unwrap_or(ConversationKind::Group);
     check_kind(&shared, kind)?;
     let members = user_ids(&members)?;
     let home = home(&shared, &user, home_region.as_deref())?;
-    let tenant = shared.world.tenancy(&user.actor.tenant);
+    let tenant = shared.env.world.tenancy(&user.actor.tenant);
     let durability =
         durability.or(tenant.map(|tenant| tenant.durability)).unwrap_or(wire::Durability::Region);
     let id = shared
+        .env
         .world
         .new_group_id(&user.actor.tenant, home, durability, rand::random())
         .map(|id| ConversationId { kind, ..id })
@@ -86,13 +87,13 @@ pub(crate) async fn create_group(
                 "the tenant's zone does not offer durability {durability}: it has too few regions"
             ))
         })?;
-    shared.rates.take(&user.actor, Asked::Conversation)?;
-    added(&shared, &user, &members)?;
-    has_room(&shared, &user.actor).await?;
-    known::check(&shared, &user.actor, &members).await?;
+    shared.admission.rates.take(&user.actor, RequestKind::Conversation)?;
+    charge_added_members(&shared, &user, &members)?;
+    check_conversation_quota(&shared, &user.actor).await?;
+    known_users::check(&shared.route, &user.actor, &members).await?;
     let command = UserCommand::CreateGroup { name: name.into(), members };
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok((StatusCode::CREATED, Out(group(&shared, answer)?.0)))
+    Ok((StatusCode::CREATED, JsonResponse(group(&shared, answer)?.0)))
 }
 
 /// Whether a conversation of this kind may be created now.
@@ -101,7 +102,7 @@ fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
         return Err(Refused::bad_request("kind is neither group nor channel"));
     }
     // An older node could not read the log that holds it.
-    if kind == ConversationKind::Channel && shared.route.mesh.lacking(Feature::Channels).is_some() {
+    if kind == ConversationKind::Channel && shared.env.mesh.lacking(Feature::Channels).is_some() {
         return Err(version::lacking(Feature::Channels).into());
     }
     Ok(())
@@ -110,9 +111,14 @@ fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
 /// Whether a user may open one more conversation. Their own stream counts those that they are in:
 /// whoever else adds them to one is not refused. Those that are being opened at this moment are not
 /// counted yet.
-pub(super) async fn has_room(shared: &Shared, actor: &Actor) -> Result<(), Refused> {
-    let most = shared.rates.limits(&actor.tenant).conversations_per_user;
-    let Some(own) = shared.world.user_stream_id(&actor.tenant, &actor.user) else { return Ok(()) };
+pub(super) async fn check_conversation_quota(
+    shared: &Shared,
+    actor: &Actor,
+) -> Result<(), Refused> {
+    let most = shared.admission.rates.limits(&actor.tenant).conversations_per_user;
+    let Some(own) = shared.env.world.user_stream_id(&actor.tenant, &actor.user) else {
+        return Ok(());
+    };
     let count = shared.route.query(own, Some(actor.clone()), Query::ConversationCount);
     match tokio::time::timeout(COUNT_TIMEOUT, count).await {
         Ok(Ok(Answer::ConversationCount(count))) if count >= u32::from(most) => {
@@ -125,22 +131,26 @@ pub(super) async fn has_room(shared: &Shared, actor: &Actor) -> Result<(), Refus
 }
 
 /// Counts the users whom somebody adds.
-pub(super) fn added(shared: &Shared, user: &User, members: &[UserId]) -> Result<(), Refused> {
+pub(super) fn charge_added_members(
+    shared: &Shared,
+    user: &User,
+    members: &[UserId],
+) -> Result<(), Refused> {
     let count = u32::try_from(members.len()).unwrap_or(u32::MAX);
-    Ok(shared.rates.take(&user.actor, Asked::Members(count))?)
+    Ok(shared.admission.rates.take(&user.actor, RequestKind::Members(count))?)
 }
 
 /// Where a new group lives: as asked, or as the world says.
-fn home(shared: &Shared, user: &User, asked: Option<&str>) -> Result<RegionId, Refused> {
+fn home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionId, Refused> {
     let tenant = &user.actor.tenant;
-    let Some(asked) = asked else {
-        let home = shared.world.birth_home(tenant, shared.node.region);
+    let Some(requested) = requested else {
+        let home = shared.env.world.birth_home(tenant, shared.env.node.region);
         return home.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };
-    let region = shared.world.region_by_name(asked);
+    let region = shared.env.world.region_by_name(requested);
     let region =
         region.ok_or_else(|| Refused::bad_request("home_region is no region of this world"))?;
-    if shared.world.zone_of(tenant).is_some_and(|zone| zone.regions.contains(&region.id)) {
+    if shared.env.world.zone_of(tenant).is_some_and(|zone| zone.regions.contains(&region.id)) {
         return Ok(region.id);
     }
     tracing::warn!(
@@ -148,7 +158,7 @@ fn home(shared: &Shared, user: &User, asked: Option<&str>) -> Result<RegionId, R
         evidence = "refused",
         %tenant,
         region = %region.name,
-        edge = %shared.node,
+        edge = %shared.env.node,
         "a home outside the tenant's zone was asked for"
     );
     Err(Refused::new(ErrorCode::ResidencyDenied, "home_region is outside the tenant's zone"))
@@ -164,22 +174,22 @@ pub(crate) struct MembersPage {
 /// `GET /v1/groups/{id}`
 pub(crate) async fn view(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: MembersPage { members_after } }: With<MembersPage>,
-    path: InPath,
-) -> Result<Out<GroupPayload>, Refused> {
+    UserWithParams { user, parameters: MembersPage { members_after } }: UserWithParams<MembersPage>,
+    path: PathParam,
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
     let members_after = members_after.as_deref().map(user_id).transpose()?;
     let answer = shared.route.query(id, Some(user.actor), Query::View { members_after }).await;
-    Ok(Out(group(&shared, answer)?.0))
+    Ok(JsonResponse(group(&shared, answer)?.0))
 }
 
 /// `POST /v1/groups/{id}/members`
 pub(crate) async fn change_members(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
     Json(request): Json<ChangeMembers>,
-) -> Result<Out<GroupPayload>, Refused> {
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
     let ChangeMembers { add, remove, roles } = request;
     let roles = roles
@@ -187,9 +197,9 @@ pub(crate) async fn change_members(
         .map(|(user, role)| Ok((user_id(&user)?, role)))
         .collect::<Result<_, Refused>>()?;
     let (add, remove) = (user_ids(&add)?, user_ids(&remove)?);
-    added(&shared, &user, &add)?;
-    known::check(&shared, &user.actor, &add).await?;
+    charge_added_members(&shared, &user, &add)?;
+    known_users::check(&shared.route, &user.actor, &add).await?;
     let command = UserCommand::ChangeMembers { add, remove, roles };
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok(Out(group(&shared, answer)?.0))
+    Ok(JsonResponse(group(&shared, answer)?.0))
 }

@@ -4,7 +4,7 @@
 use std::cmp::Reverse;
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use bytes::Bytes;
 use http::StatusCode;
@@ -18,9 +18,9 @@ use wire::limits::HTTP_BODY_BYTES;
 use wire::service::{CallHead, Caller};
 use wire::{DeviceId, ErrorCode};
 
-use super::extract::{InPaths, User};
-use super::problem::Refused;
-use crate::session::state::DEVICE_REMOVED;
+use crate::client::DEVICE_REMOVED;
+use crate::extract::{PathParams, User};
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// Redis may be back by then.
@@ -37,17 +37,17 @@ struct Device {
 pub(crate) async fn list(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-) -> Result<Out<Value>, Refused> {
-    let (state, user) = of(&shared, &actor)?;
-    shared.tell_news().await;
-    let known = state.devices(&user).await.map_err(|_: Unavailable| unknown())?;
+) -> Result<JsonResponse<Value>, Refused> {
+    let (state, user) = region_state(&shared, &actor)?;
+    shared.region.flush().await;
+    let known = state.devices(&user).await.map_err(|_: Unavailable| unavailable())?;
     // A registered device is listed even without a session here: its user must be able to remove it.
     let mut devices: Vec<Device> = match call_push(&shared, &actor, "devices", Vec::new()).await? {
-        Some(registered) => serde_json::from_slice(&registered).map_err(|_| unknown())?,
+        Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
         None => Vec::new(),
     };
     for known in known {
-        let (device_id, region) = (known.device.to_string(), shared.region_name.clone());
+        let (device_id, region) = (known.device.to_string(), shared.env.region_name.clone());
         let view = DeviceView { device_id, last_seen_ms: known.last_seen_ms, region };
         match devices.iter_mut().find(|device| device.view.device_id == view.device_id) {
             Some(registered) => registered.view = view,
@@ -55,7 +55,7 @@ pub(crate) async fn list(
         }
     }
     devices.sort_by_key(|device| Reverse(device.view.last_seen_ms));
-    Ok(Out(json!({"devices": devices})))
+    Ok(JsonResponse(json!({"devices": devices})))
 }
 
 /// Ends the device's sessions at every edge of the region, and drops its push registration. Its token
@@ -63,12 +63,12 @@ pub(crate) async fn list(
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-    InPaths([device]): InPaths<1>,
+    PathParams([device]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
-    let (state, user) = of(&shared, &actor)?;
+    let (state, user) = region_state(&shared, &actor)?;
     // A session that has just begun is found, too.
-    shared.tell_news().await;
+    shared.region.flush().await;
     let removed = async {
         state.forget_device(&user, &device).await?;
         for session in state.sessions(&user).await? {
@@ -77,7 +77,7 @@ pub(crate) async fn remove(
             }
             if !shared.region.is_here(&session) {
                 state.end_session(&session.run, session.number).await?;
-            } else if let Some(session) = shared.sessions.find(session.number) {
+            } else if let Some(session) = shared.sessions.registry.find(session.number) {
                 session.outbox.close(DEVICE_REMOVED);
             }
         }
@@ -86,7 +86,7 @@ pub(crate) async fn remove(
     let unregistered = call_push(&shared, &actor, "unregister", vec![device.to_string()]);
     let (removed, unregistered) = tokio::join!(removed, unregistered);
     unregistered?;
-    removed.map_err(|_: Unavailable| unknown())
+    removed.map_err(|_: Unavailable| unavailable())
 }
 
 /// The body of the push service's answer; none where no node runs that service.
@@ -96,12 +96,12 @@ async fn call_push(
     operation: &str,
     path: Vec<String>,
 ) -> Result<Option<Bytes>, Refused> {
-    if !calls::is_offered(&shared.route.mesh, "push") {
+    if !calls::is_offered(&shared.env.mesh, "push") {
         return Ok(None);
     }
     let caller = Some(Caller { actor: actor.clone(), roles: Vec::new() });
     let head = CallHead { caller, path, ..CallHead::new("push", operation, actor.tenant.clone()) };
-    let call = calls::call(&shared.world, &shared.route.mesh, head, calls::body(Bytes::new()));
+    let call = calls::call(&shared.env.world, &shared.env.mesh, head, calls::body(Bytes::new()));
     let mut reply = match Box::pin(call).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => return Ok(None),
         reply => reply?,
@@ -109,13 +109,13 @@ async fn call_push(
     Ok(Some(calls::read(&mut reply.body, HTTP_BODY_BYTES).await?))
 }
 
-fn of(shared: &Shared, actor: &Actor) -> Result<(Arc<dyn SoftState>, UserKey), Refused> {
+fn region_state(shared: &Shared, actor: &Actor) -> Result<(Arc<dyn SoftState>, UserKey), Refused> {
     let Actor { tenant, user, .. } = actor;
-    let state = shared.region.state(tenant).ok_or_else(unknown)?;
+    let state = shared.region.state(tenant).ok_or_else(unavailable)?;
     Ok((state, UserKey { tenant: tenant.clone(), user: user.clone() }))
 }
 
-fn unknown() -> Refused {
+fn unavailable() -> Refused {
     let detail = "the region cannot say now which devices there are";
     Refused::new(ErrorCode::Overloaded, detail).retry_after_ms(RETRY_MS)
 }

@@ -14,11 +14,13 @@ use wire::command::Refusal;
 use wire::service::{CallHead, Caller, locate};
 use wire::{ErrorCode, TenantId};
 
-use super::extract;
-use super::problem::Refused;
-use crate::gate::pace::{Arrival, Pace};
-use crate::gate::{self, Endpoint};
-use crate::session::frame::internal;
+use crate::admission::min_rate::{MinRate, ReadProgress};
+use crate::admission::{Endpoint, residency};
+use crate::auth::actor_of;
+use crate::extract;
+use crate::extract::authenticate::{authenticate, mark_authenticated};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// The request headers that a service sees.
@@ -62,17 +64,17 @@ impl Forward {
         Self { rewrite: Some(rewrite), ..self }
     }
 
-    async fn answer(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
+    async fn handle(self, request: Request, shared: Arc<Shared>) -> Result<Response, Refused> {
         let (mut parts, body) = request.into_parts();
         let head = self.admit(&mut parts, &shared).await?;
-        let (tenant, pace) = (head.tenant.clone(), shared.limits.body_pace());
+        let (tenant, min_rate) = (head.tenant.clone(), MinRate::for_body(&shared.env.limits));
         let body = if self.is_streaming {
-            paced(body, pace)
+            with_min_rate(body, min_rate)
         } else {
-            calls::body(extract::read(Request::new(body), pace).await?)
+            calls::body(extract::read(Request::new(body), min_rate).await?)
         };
-        let mut reply = calls::call(&shared.world, &shared.route.mesh, head, body).await?;
-        gate::prove(&parts.extensions);
+        let mut reply = calls::call(&shared.env.world, &shared.env.mesh, head, body).await?;
+        mark_authenticated(&parts.extensions);
         let body = if self.is_streaming {
             axum::body::Body::from_stream(reply.body)
         } else {
@@ -93,16 +95,16 @@ impl Forward {
         let Path(path) = path.map_err(|_| Refused::bad_request("a path that cannot be read"))?;
         let (tenant, region, caller) = if self.has_token {
             let claims =
-                gate::admit(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
+                authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
             let roles = claims.roles.iter().map(Into::into).collect();
-            let caller = Caller { actor: gate::actor(&claims), roles };
+            let caller = Caller { actor: actor_of(&claims), roles };
             (claims.tenant, None, Some(caller))
         } else {
             let located = path.first().and_then(|locator| locate(locator));
             let (tenant, region, _) = located
-                .filter(|(tenant, ..)| shared.world.tenancy(tenant).is_some())
+                .filter(|(tenant, ..)| shared.env.world.tenancy(tenant).is_some())
                 .ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?;
-            gate::residency::check(shared, Endpoint::Api, &tenant)?;
+            residency::check(&shared.env, Endpoint::Api, &tenant)?;
             (tenant, region, None)
         };
         let header = |name: &str| {
@@ -114,7 +116,7 @@ impl Forward {
             path,
             query: parts.uri.query().unwrap_or_default().to_owned(),
             headers: HEADERS.into_iter().filter_map(header).collect(),
-            public_url: shared.public_url.clone(),
+            public_url: shared.env.public_url.clone(),
             ..CallHead::new(self.service, self.operation, tenant)
         })
     }
@@ -124,19 +126,19 @@ impl Handler<(), Arc<Shared>> for Forward {
     type Future = BoxFuture<'static, Response>;
 
     fn call(self, request: Request, shared: Arc<Shared>) -> Self::Future {
-        Box::pin(async move { self.answer(request, shared).await.into_response() })
+        Box::pin(async move { self.handle(request, shared).await.into_response() })
     }
 }
 
 /// Fails when the client sends too slowly.
-fn paced(body: axum::body::Body, pace: Pace) -> Body {
-    let start = (body.into_data_stream(), Arrival::begin());
-    let chunks = stream::try_unfold(start, move |(mut chunks, mut arrival)| async move {
-        match tokio::time::timeout_at(arrival.deadline(pace), chunks.next()).await {
+fn with_min_rate(body: axum::body::Body, min_rate: MinRate) -> Body {
+    let start = (body.into_data_stream(), ReadProgress::begin());
+    let chunks = stream::try_unfold(start, move |(mut chunks, mut progress)| async move {
+        match tokio::time::timeout_at(progress.deadline(min_rate), chunks.next()).await {
             Ok(None) => Ok(None),
             Ok(Some(Ok(chunk))) => {
-                arrival.note(chunk.len());
-                Ok(Some((chunk, (chunks, arrival))))
+                progress.note(chunk.len());
+                Ok(Some((chunk, (chunks, progress))))
             }
             Ok(Some(Err(_))) | Err(_) => {
                 Err(Refusal::new(ErrorCode::BadRequest, "the body broke off, or came too slowly"))

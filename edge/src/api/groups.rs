@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use http::StatusCode;
 use wire::client::event::GroupPayload;
@@ -10,30 +10,30 @@ use wire::client::http::ChangeSettings;
 use wire::command::UserCommand;
 
 use super::conversations::group;
-use super::extract::{self, InPath, InPaths, Json, User, conversation};
-use super::problem::Refused;
-use crate::rates::Asked;
+use crate::admission::rates::RequestKind;
+use crate::extract::{self, Json, PathParam, PathParams, User, conversation};
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// `PATCH /v1/groups/{id}`
 pub(crate) async fn change_settings(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
     Json(request): Json<ChangeSettings>,
-) -> Result<Out<GroupPayload>, Refused> {
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;
-    shared.rates.take(&user.actor, Asked::Send)?;
+    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
     let command = UserCommand::ChangeSettings(request.into_settings());
     let answer = shared.route.command(id, user.actor, command).await;
-    Ok(Out(group(&shared, answer)?.0))
+    Ok(JsonResponse(group(&shared, answer)?.0))
 }
 
 /// `POST /v1/groups/{id}/leave`
 pub(crate) async fn leave(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
     shared.route.command(id, user.actor, UserCommand::Leave).await?;
@@ -44,8 +44,8 @@ pub(crate) async fn leave(
 pub(crate) async fn pin(
     State(shared): State<Arc<Shared>>,
     user: User,
-    InPaths([id, seq]): InPaths<2>,
-) -> Result<Out<GroupPayload>, Refused> {
+    PathParams([id, seq]): PathParams<2>,
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     set_pin(&shared, user, (&id, &seq), true).await
 }
 
@@ -53,8 +53,8 @@ pub(crate) async fn pin(
 pub(crate) async fn unpin(
     State(shared): State<Arc<Shared>>,
     user: User,
-    InPaths([id, seq]): InPaths<2>,
-) -> Result<Out<GroupPayload>, Refused> {
+    PathParams([id, seq]): PathParams<2>,
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     set_pin(&shared, user, (&id, &seq), false).await
 }
 
@@ -63,10 +63,10 @@ async fn set_pin(
     user: User,
     (id, seq): (&str, &str),
     pinned: bool,
-) -> Result<Out<GroupPayload>, Refused> {
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
-    shared.rates.take(&user.actor, Asked::Send)?;
+    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
     let answer = shared.route.command(id, user.actor, UserCommand::Pin { seq, pinned }).await;
-    Ok(Out(group(shared, answer)?.0))
+    Ok(JsonResponse(group(shared, answer)?.0))
 }

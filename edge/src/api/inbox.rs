@@ -4,7 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
@@ -13,51 +13,51 @@ use wire::command::{Answer, Glimpse, InboxLine, InboxPlace, LastMessage, Query};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
 use wire::{ConversationId, ErrorCode};
 
-use super::extract::{self, With};
-use super::problem::Refused;
-use crate::known;
-use crate::session::frame::internal;
+use crate::extract::{self, UserWithParams};
+use crate::known_users;
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// Which conversations.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Page {
+pub(crate) struct PageParams {
     limit: Option<u16>,
     cursor: Option<String>,
 }
 
 pub(crate) async fn inbox(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Page { limit, cursor } }: With<Page>,
-) -> Result<Out<InboxResponse>, Refused> {
-    shared.shedding.admit(Work::Reads)?;
+    UserWithParams { user, parameters: PageParams { limit, cursor } }: UserWithParams<PageParams>,
+) -> Result<JsonResponse<InboxResponse>, Refused> {
+    shared.admission.shedding.admit(Work::Reads)?;
     let cursor = cursor.map(|text| text.parse()).transpose()?;
     let limit = extract::limit(limit, INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX)?;
-    let own = shared.world.user_stream_id(&user.actor.tenant, &user.actor.user);
+    let own = shared.env.world.user_stream_id(&user.actor.tenant, &user.actor.user);
     let own = own.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    let ask = |query| shared.route.read_inbox(own, user.actor.clone(), query);
+    let read = |query| shared.dispatcher.read_inbox(own, user.actor.clone(), query);
     let answer = match cursor {
-        Some(Cursor::Id(after)) => ask(Query::Inbox { after: Some(after), limit }).await,
-        Some(Cursor::Place(after)) => ask(Query::Recent { after: Some(after), limit }).await,
-        None => match ask(Query::Recent { after: None, limit }).await {
+        Some(Cursor::Id(after)) => read(Query::Inbox { after: Some(after), limit }).await,
+        Some(Cursor::Position(after)) => read(Query::Recent { after: Some(after), limit }).await,
+        None => match read(Query::Recent { after: None, limit }).await {
             // An owner of an older version knows the order of ids only.
             Err(refusal) if refusal.code == ErrorCode::UnknownType => {
-                ask(Query::Inbox { after: None, limit }).await
+                read(Query::Inbox { after: None, limit }).await
             }
             answer => answer,
         },
     };
     let (lines, next) = match answer? {
-        Answer::Recent { lines, next } => (lines, next.map(Cursor::Place)),
+        Answer::Recent { lines, next } => (lines, next.map(Cursor::Position)),
         Answer::Inbox { lines, next, .. } => (lines, next.map(Cursor::Id)),
         _ => return Err(internal().into()),
     };
     if lines.is_empty() && cursor.is_none() {
-        known::register(&shared, &user.actor).await?;
+        known_users::register(&shared.route, &user.actor).await?;
     }
     let conversations = lines.into_iter().map(entry).collect();
-    Ok(Out(InboxResponse { conversations, next: next.map(|next| next.to_string()) }))
+    Ok(JsonResponse(InboxResponse { conversations, next: next.map(|next| next.to_string()) }))
 }
 
 /// A cursor begins so where a page ends among the pinned conversations.
@@ -66,7 +66,7 @@ const PINNED: &str = "p";
 /// Where a page begins, as a text that clients do not look into.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cursor {
-    Place(InboxPlace),
+    Position(InboxPlace),
     /// In an inbox in the order of ids.
     Id(ConversationId),
 }
@@ -74,7 +74,7 @@ enum Cursor {
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Place(InboxPlace { as_of_ms, active_ms, conversation, is_pinned }) => {
+            Self::Position(InboxPlace { as_of_ms, active_ms, conversation, is_pinned }) => {
                 let pinned = if *is_pinned { PINNED } else { "" };
                 write!(f, "{pinned}{as_of_ms}.{active_ms}.{conversation}")
             }
@@ -100,7 +100,7 @@ impl FromStr for Cursor {
         let (active_ms, conversation) =
             rest.split_once('.').ok_or_else(|| Refused::bad_request(unknown))?;
         let time = |text: &str| text.parse().map_err(|_| Refused::bad_request(unknown));
-        Ok(Self::Place(InboxPlace {
+        Ok(Self::Position(InboxPlace {
             as_of_ms: time(as_of_ms)?,
             active_ms: time(active_ms)?,
             conversation: id(conversation)?,

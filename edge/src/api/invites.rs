@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::{Request, State};
 use http::StatusCode;
 use wire::client::event::GroupPayload;
@@ -12,23 +12,23 @@ use wire::command::{Answer, UserCommand};
 use wire::limits::INVITE_MS_DEFAULT;
 use wire::{ErrorCode, InviteCode};
 
-use super::conversations::{added, group, has_room};
-use super::extract::{InPath, Json, User};
-use super::problem::Refused;
-use crate::rates::Asked;
-use crate::session::frame::internal;
+use super::conversations::{charge_added_members, check_conversation_quota, group};
+use crate::admission::rates::RequestKind;
+use crate::extract::{Json, PathParam, User};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// `POST /v1/groups/{id}/invites`
 pub(crate) async fn create(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
     request: Request,
-) -> Result<(StatusCode, Out<InviteResponse>), Refused> {
+) -> Result<(StatusCode, JsonResponse<InviteResponse>), Refused> {
     let conversation = path.conversation(&shared, &user)?;
     let CreateInvite { max_uses, ttl_s } = Json::or_default(request, &shared).await?;
-    shared.rates.take(&user.actor, Asked::Send)?;
+    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
     let code = InviteCode { conversation, secret: rand::random() };
     let ttl_ms = ttl_s.map_or(INVITE_MS_DEFAULT, |ttl_s| ttl_s.saturating_mul(1_000));
     let command = UserCommand::Invite { key: code.key(), max_uses, ttl_ms };
@@ -37,30 +37,30 @@ pub(crate) async fn create(
     else {
         return Err(internal().into());
     };
-    let url = format!("{}/v1/invites/{code}", shared.public_url);
+    let url = format!("{}/v1/invites/{code}", shared.env.public_url);
     let code = code.to_string();
-    Ok((StatusCode::CREATED, Out(InviteResponse { code, url, expires_at_ms })))
+    Ok((StatusCode::CREATED, JsonResponse(InviteResponse { code, url, expires_at_ms })))
 }
 
 /// `POST /v1/invites/{code}`
 pub(crate) async fn join(
     State(shared): State<Arc<Shared>>,
     user: User,
-    InPath(code): InPath,
-) -> Result<Out<GroupPayload>, Refused> {
+    PathParam(code): PathParam,
+) -> Result<JsonResponse<GroupPayload>, Refused> {
     let code = parse(&shared, &user, &code)?;
-    added(&shared, &user, std::slice::from_ref(&user.actor.user))?;
-    has_room(&shared, &user.actor).await?;
+    charge_added_members(&shared, &user, std::slice::from_ref(&user.actor.user))?;
+    check_conversation_quota(&shared, &user.actor).await?;
     let command = UserCommand::Join { key: code.key() };
     let answer = shared.route.command(code.conversation, user.actor, command).await;
-    Ok(Out(group(&shared, answer)?.0))
+    Ok(JsonResponse(group(&shared, answer)?.0))
 }
 
 /// `DELETE /v1/invites/{code}`
 pub(crate) async fn revoke(
     State(shared): State<Arc<Shared>>,
     user: User,
-    InPath(code): InPath,
+    PathParam(code): PathParam,
 ) -> Result<StatusCode, Refused> {
     let code = parse(&shared, &user, &code)?;
     let command = UserCommand::RevokeInvites { key: Some(code.key()) };
@@ -72,7 +72,7 @@ pub(crate) async fn revoke(
 pub(crate) async fn revoke_all(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
 ) -> Result<StatusCode, Refused> {
     let id = path.conversation(&shared, &user)?;
     let command = UserCommand::RevokeInvites { key: None };
@@ -83,6 +83,8 @@ pub(crate) async fn revoke_all(
 /// A text that is no code is answered like a code that is worth nothing.
 fn parse(shared: &Shared, user: &User, text: &str) -> Result<InviteCode, Refused> {
     let code = text.parse::<InviteCode>().ok();
-    let code = code.filter(|code| shared.admits(&user.actor.tenant, &code.conversation).is_ok());
+    let code = code.filter(|code| {
+        shared.env.check_conversation(&user.actor.tenant, &code.conversation).is_ok()
+    });
     code.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such invite"))
 }

@@ -2,17 +2,20 @@
 
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use topology::world::TenantLimits;
 use wire::client::http::LimitsResponse;
 use wire::limits;
 
-use super::extract::User;
+use crate::extract::User;
 use crate::shared::Shared;
 
-pub(crate) async fn limits(State(shared): State<Arc<Shared>>, user: User) -> Out<LimitsResponse> {
-    let of_tenant = shared.rates.limits(&user.actor.tenant);
+pub(crate) async fn limits(
+    State(shared): State<Arc<Shared>>,
+    user: User,
+) -> JsonResponse<LimitsResponse> {
+    let of_tenant = shared.admission.rates.limits(&user.actor.tenant);
     let TenantLimits {
         sends_per_second,
         sends_burst,
@@ -28,7 +31,7 @@ pub(crate) async fn limits(State(shared): State<Arc<Shared>>, user: User) -> Out
         bot_sends_burst: _,
         bot_requests_per_minute: _,
     } = if user.actor.user.is_bot() { of_tenant.of_bots() } else { of_tenant };
-    Out(LimitsResponse {
+    JsonResponse(LimitsResponse {
         sends_per_second: sends_per_second.into(),
         sends_burst: sends_burst.into(),
         conversations_per_minute: conversations_per_minute.into(),

@@ -3,7 +3,7 @@
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use axum::response::Response;
 use http::StatusCode;
@@ -13,12 +13,12 @@ use wire::client::http::{EditMessage, HistoryResponse, PostMessage};
 use wire::command::{Amendment, Answer, MessageNotes, Query, UserCommand};
 use wire::{ClientMsgId, ConversationId, MessageId, limits};
 
-use super::extract::{self, InPath, InPaths, Json, User, With, conversation};
 use super::page;
-use super::problem::Refused;
+use crate::admission::rates::RequestKind;
 use crate::attachments;
-use crate::rates::Asked;
-use crate::session::frame::internal;
+use crate::extract::{self, Json, PathParam, PathParams, User, UserWithParams, conversation};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// What a page of history weighs at most, about: an answer of a home, as JSON.
@@ -27,7 +27,7 @@ pub(super) const PAGE_BYTES: usize = limits::MESH_FRAME_BYTES * 2;
 /// Which messages.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Page {
+pub(crate) struct PageParams {
     before: Option<u64>,
     after: Option<u64>,
     limit: Option<u16>,
@@ -39,11 +39,11 @@ pub(crate) struct Page {
 /// `GET /v1/conversations/{id}/messages`
 pub(crate) async fn history(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: page }: With<Page>,
-    path: InPath,
+    UserWithParams { user, parameters: page }: UserWithParams<PageParams>,
+    path: PathParam,
 ) -> Result<Response, Refused> {
     let id = path.conversation(&shared, &user)?;
-    let Page { before, after, .. } = page;
+    let PageParams { before, after, .. } = page;
     let query = |limit| Query::History { before, after, limit, notes: true };
     read(&shared, user, id, page, query).await
 }
@@ -51,11 +51,11 @@ pub(crate) async fn history(
 /// `GET /v1/conversations/{id}/threads/{seq}/messages`
 pub(crate) async fn thread(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: page }: With<Page>,
-    InPaths([id, seq]): InPaths<2>,
+    UserWithParams { user, parameters: page }: UserWithParams<PageParams>,
+    PathParams([id, seq]): PathParams<2>,
 ) -> Result<Response, Refused> {
     let (id, root) = (conversation(&shared, &user, &id)?, extract::seq(&seq)?);
-    let Page { before, after, .. } = page;
+    let PageParams { before, after, .. } = page;
     let query = |limit| Query::Thread { root, before, after, limit };
     read(&shared, user, id, page, query).await
 }
@@ -64,23 +64,23 @@ async fn read(
     shared: &Shared,
     user: User,
     id: ConversationId,
-    Page { before, after, limit, at_least_ver }: Page,
+    PageParams { before, after, limit, at_least_ver }: PageParams,
     query: impl FnOnce(u16) -> Query,
 ) -> Result<Response, Refused> {
     if before.is_some() && after.is_some() {
         return Err(Refused::bad_request("either before or after, not both"));
     }
     let limit = extract::limit(limit, limits::HISTORY_PAGE_DEFAULT, limits::HISTORY_PAGE_MAX)?;
-    let held = page::hold(shared, &user.actor, PAGE_BYTES).await?;
+    let reservation = page::reserve(shared, &user.actor, PAGE_BYTES).await?;
     let Answer::History { messages, head_seq, head_ver: ver, has_more, notes } =
-        shared.route.read(id, user.actor, query(limit), at_least_ver).await?
+        shared.dispatcher.read(id, user.actor, query(limit), at_least_ver).await?
     else {
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;
     let mut notes: HashMap<u64, MessageNotes> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
-    let bytes = messages.iter().map(page::weight).sum();
+    let bytes = messages.iter().map(page::json_size).sum();
     let messages = messages.into_iter().filter_map(move |change| {
         let mut message = MessagePayload::new(&change, change.event.message()?);
         if let Some(notes) = notes.remove(&message.seq) {
@@ -89,7 +89,7 @@ async fn read(
         Some(message)
     });
     let empty = HistoryResponse { messages: Vec::new(), head_seq, ver, has_more };
-    Ok(page::respond(held, empty, messages, bytes).await)
+    Ok(page::respond(reservation, empty, messages, bytes).await)
 }
 
 /// `POST /v1/messages`
@@ -97,28 +97,31 @@ pub(crate) async fn send(
     State(shared): State<Arc<Shared>>,
     user: User,
     Json(request): Json<PostMessage>,
-) -> Result<(StatusCode, Out<AckPayload>), Refused> {
+) -> Result<(StatusCode, JsonResponse<AckPayload>), Refused> {
     let PostMessage { conversation_id, client_msg_id, content } = request;
     let id = conversation(&shared, &user, &conversation_id)?;
     let client_msg_id =
         ClientMsgId::new(client_msg_id).map_err(|error| Refused::bad_request(error.to_string()))?;
-    shared.rates.take(&user.actor, Asked::Send)?;
+    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
     let message_id = MessageId::derive(&id, &user.actor.user, &client_msg_id);
     let mut draft =
         content.into_draft(client_msg_id).map_err(|(code, message)| Refused::new(code, message))?;
-    attachments::resolve(&shared, &user.actor, id, &mut draft).await?;
+    attachments::resolve(&shared.env, &user.actor, id, &mut draft).await?;
     let Answer::Ack(ack) = shared.route.command(id, user.actor, UserCommand::Send(draft)).await?
     else {
         return Err(internal().into());
     };
     let status = if ack.duplicate { StatusCode::OK } else { StatusCode::CREATED };
-    Ok((status, Out(AckPayload::new(&ack, Some(message_id.to_string()), id.shard.durability))))
+    Ok((
+        status,
+        JsonResponse(AckPayload::new(&ack, Some(message_id.to_string()), id.shard.durability)),
+    ))
 }
 
 /// The caller's own name for a change that has no body.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Named {
+pub(crate) struct IdempotencyParams {
     client_msg_id: Option<String>,
 }
 
@@ -126,9 +129,9 @@ pub(crate) struct Named {
 pub(crate) async fn edit(
     State(shared): State<Arc<Shared>>,
     user: User,
-    InPaths([id, seq]): InPaths<2>,
+    PathParams([id, seq]): PathParams<2>,
     Json(request): Json<EditMessage>,
-) -> Result<Out<AckPayload>, Refused> {
+) -> Result<JsonResponse<AckPayload>, Refused> {
     let (client_msg_id, content) = request.into_content();
     let client_msg_id = name(Some(client_msg_id))?;
     let draft = content
@@ -140,28 +143,34 @@ pub(crate) async fn edit(
 /// `DELETE /v1/conversations/{id}/messages/{seq}`
 pub(crate) async fn delete(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Named { client_msg_id } }: With<Named>,
-    InPaths([id, seq]): InPaths<2>,
-) -> Result<Out<AckPayload>, Refused> {
+    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
+        IdempotencyParams,
+    >,
+    PathParams([id, seq]): PathParams<2>,
+) -> Result<JsonResponse<AckPayload>, Refused> {
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, Amendment::Delete).await
 }
 
 /// `PUT /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
 pub(crate) async fn react(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Named { client_msg_id } }: With<Named>,
-    InPaths([id, seq, emoji]): InPaths<3>,
-) -> Result<Out<AckPayload>, Refused> {
+    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
+        IdempotencyParams,
+    >,
+    PathParams([id, seq, emoji]): PathParams<3>,
+) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: true };
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
 }
 
 /// `DELETE` of the same.
-pub(crate) async fn take_back(
+pub(crate) async fn unreact(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Named { client_msg_id } }: With<Named>,
-    InPaths([id, seq, emoji]): InPaths<3>,
-) -> Result<Out<AckPayload>, Refused> {
+    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
+        IdempotencyParams,
+    >,
+    PathParams([id, seq, emoji]): PathParams<3>,
+) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: false };
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
 }
@@ -178,13 +187,13 @@ async fn amend(
     (id, seq): (&str, &str),
     client_msg_id: ClientMsgId,
     amendment: Amendment,
-) -> Result<Out<AckPayload>, Refused> {
+) -> Result<JsonResponse<AckPayload>, Refused> {
     let id = conversation(shared, &user, id)?;
     let seq = extract::seq(seq)?;
-    shared.rates.take(&user.actor, Asked::Send)?;
+    shared.admission.rates.take(&user.actor, RequestKind::Send)?;
     let command = UserCommand::Amend { client_msg_id, seq, amendment };
     let Answer::Ack(ack) = shared.route.command(id, user.actor, command).await? else {
         return Err(internal().into());
     };
-    Ok(Out(AckPayload::new(&ack, None, id.shard.durability)))
+    Ok(JsonResponse(AckPayload::new(&ack, None, id.shard.durability)))
 }

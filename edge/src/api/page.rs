@@ -11,8 +11,8 @@ use wire::ErrorCode;
 use wire::change::Recorded;
 use wire::command::Actor;
 
-use super::problem::Refused;
-use crate::memory::Held;
+use crate::admission::page_memory::Reservation;
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// Encoded in one piece.
@@ -24,12 +24,16 @@ const ENVELOPE_BYTES: usize = 400;
 ///
 /// # Errors
 /// `overloaded` when there is none in time, or pages are shed.
-pub(super) async fn hold(shared: &Shared, actor: &Actor, bytes: usize) -> Result<Held, Refused> {
-    shared.shedding.admit(Work::Reads)?;
-    let pace = shared.rates.history_bytes_per_second(&actor.tenant);
-    let held = shared.memory.hold(actor, bytes, pace);
-    let held = tokio::time::timeout(shared.limits.page_wait, held).await.ok().flatten();
-    held.ok_or_else(|| {
+pub(super) async fn reserve(
+    shared: &Shared,
+    actor: &Actor,
+    bytes: usize,
+) -> Result<Reservation, Refused> {
+    shared.admission.shedding.admit(Work::Reads)?;
+    let reservation = shared.admission.reserve_page(actor, bytes);
+    let reservation =
+        tokio::time::timeout(shared.env.limits.page_wait, reservation).await.ok().flatten();
+    reservation.ok_or_else(|| {
         metrics::counter!("hearth_edge_page_memory_full_total").increment(1);
         let detail = "too many pages of history at once; wait";
         Refused::new(ErrorCode::Overloaded, detail).retry_after_ms(1_000)
@@ -39,13 +43,13 @@ pub(super) async fn hold(shared: &Shared, actor: &Actor, bytes: usize) -> Result
 /// The answer: `empty`, whose first field is an empty list, with `items` in that list. `bytes` is
 /// about what they weigh. Other tasks run between two slices of it.
 pub(super) async fn respond(
-    held: Held,
+    reservation: Reservation,
     empty: impl Serialize,
     items: impl Iterator<Item = impl Serialize>,
     bytes: usize,
 ) -> Response {
     let json = encode(empty, items, bytes).await;
-    let mut response = Response::new(Body::from(held.with(json)));
+    let mut response = Response::new(Body::from(reservation.into_bytes(json)));
     response.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
     response
 }
@@ -75,7 +79,7 @@ async fn encode(
 }
 
 /// What a change weighs as JSON, about.
-pub(super) fn weight(change: &Recorded) -> usize {
+pub(super) fn json_size(change: &Recorded) -> usize {
     change.bytes().len() + ENVELOPE_BYTES
 }
 

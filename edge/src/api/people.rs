@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use conversation::people;
 use futures_util::stream::{self, StreamExt, TryStreamExt};
@@ -20,26 +20,26 @@ use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_FOUND, USERS_PER_REQUEST};
 use wire::person::folded;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use super::extract::{InPath, InPaths, Json, User, With, user_id};
-use super::problem::Refused;
-use crate::session::frame::internal;
+use crate::extract::{Json, PathParam, PathParams, User, UserWithParams, user_id};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// Profiles read at once for one request.
-const READS_AT_ONCE: usize = 32;
+const CONCURRENT_READS: usize = 32;
 /// A home that takes longer to show a profile of many is not waited for.
 const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
 /// Pause before a stream is asked again that does not know of a conversation yet.
-const UNTOLD_BACKOFF: Duration = Duration::from_millis(100);
+const JOIN_BACKOFF: Duration = Duration::from_millis(100);
 /// So often it is asked again.
-const UNTOLD_RETRIES: usize = 50;
+const JOIN_RETRIES: usize = 50;
 
 fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationId, Refused> {
     stream_of(shared, actor, &actor.user)
 }
 
 fn stream_of(shared: &Shared, actor: &Actor, user: &UserId) -> Result<ConversationId, Refused> {
-    let stream = shared.world.user_stream_id(&actor.tenant, user);
+    let stream = shared.env.world.user_stream_id(&actor.tenant, user);
     stream.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))
 }
 
@@ -55,15 +55,15 @@ pub(super) async fn person(
     }
 }
 
-fn as_me(user: &UserId, person: &PersonView) -> Result<Out<MePayload>, Refused> {
-    MePayload::of(user, person).map(Out).ok_or_else(|| internal().into())
+fn as_me(user: &UserId, person: &PersonView) -> Result<JsonResponse<MePayload>, Refused> {
+    MePayload::of(user, person).map(JsonResponse).ok_or_else(|| internal().into())
 }
 
 /// `GET /v1/users/me`
 pub(crate) async fn me(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-) -> Result<Out<MePayload>, Refused> {
+) -> Result<JsonResponse<MePayload>, Refused> {
     as_me(&actor.user, &*person(&shared, &actor, actor.user.clone()).await?)
 }
 
@@ -72,12 +72,12 @@ pub(crate) async fn change_me(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
     Json(patch): Json<PatchMe>,
-) -> Result<Out<MePayload>, Refused> {
+) -> Result<JsonResponse<MePayload>, Refused> {
     let (own, user) = (own_stream(&shared, &actor)?, actor.user.clone());
     match shared.route.command(own, actor.clone(), UserCommand::ChangeProfile(patch.into())).await?
     {
         Answer::Person(person) => {
-            tell_presence(&shared, &actor, &person);
+            update_presence_privacy(&shared, &actor, &person);
             as_me(&user, &person)
         }
         _ => Err(internal().into()),
@@ -89,17 +89,17 @@ pub(crate) async fn change_me(
 pub(crate) async fn user(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-    InPaths([user]): InPaths<1>,
-) -> Result<Out<UserPayload>, Refused> {
+    PathParams([user]): PathParams<1>,
+) -> Result<JsonResponse<UserPayload>, Refused> {
     let user = user_id(&user)?;
     let person = person(&shared, &actor, user.clone()).await?;
-    Ok(Out(UserPayload::new(&user, &person.profile)))
+    Ok(JsonResponse(UserPayload::new(&user, &person.profile)))
 }
 
 /// Which users.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Which {
+pub(crate) struct UsersParams {
     ids: Option<String>,
     query: Option<String>,
 }
@@ -107,8 +107,8 @@ pub(crate) struct Which {
 /// `GET /v1/users?ids=` and `GET /v1/users?query=`
 pub(crate) async fn users(
     State(shared): State<Arc<Shared>>,
-    With { user: User { actor, .. }, parameters: Which { ids, query } }: With<Which>,
-) -> Result<Out<UsersResponse>, Refused> {
+    UserWithParams { user: User { actor, .. }, parameters: UsersParams { ids, query } }: UserWithParams<UsersParams>,
+) -> Result<JsonResponse<UsersResponse>, Refused> {
     let ids = match (ids, query) {
         (Some(ids), None) => ids.split(',').map(user_id).collect::<Result<Vec<UserId>, _>>()?,
         (None, Some(begins)) => find(&shared, &actor, &begins).await?,
@@ -132,13 +132,13 @@ pub(crate) async fn users(
     };
     let reads: Vec<_> = ids.into_iter().map(read).collect();
     let users: Vec<Option<UserPayload>> =
-        stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await?;
-    Ok(Out(UsersResponse { users: users.into_iter().flatten().collect() }))
+        stream::iter(reads).buffered(CONCURRENT_READS).try_collect().await?;
+    Ok(JsonResponse(UsersResponse { users: users.into_iter().flatten().collect() }))
 }
 
 /// The people of the tenant whose name or id begins so.
 async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<UserId>, Refused> {
-    if !shared.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
+    if !shared.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
         return Err(Refused::new(ErrorCode::Forbidden, "the directory of your tenant is off"));
     }
     if begins.len() > DISPLAY_NAME_BYTES {
@@ -147,9 +147,9 @@ async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<U
     }
     let begins = folded(begins.trim_start());
     let letter = begins.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
-    let directory = shared.world.directory_id(&actor.tenant, letter);
+    let directory = shared.env.world.directory_id(&actor.tenant, letter);
     let directory = directory.ok_or_else(internal)?;
-    shared.shedding.admit(Work::Reads)?;
+    shared.admission.shedding.admit(Work::Reads)?;
     let query = Query::People { begins, limit: PEOPLE_FOUND };
     match shared.route.query(directory, Some(actor.clone()), query).await? {
         Answer::People(users) => Ok(users),
@@ -161,17 +161,19 @@ async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<U
 pub(crate) async fn blocks(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-) -> Result<Out<BlocksResponse>, Refused> {
+) -> Result<JsonResponse<BlocksResponse>, Refused> {
     let person = person(&shared, &actor, actor.user.clone()).await?;
     let private = person.private.ok_or_else(internal)?;
-    Ok(Out(BlocksResponse { user_ids: private.blocked.iter().map(ToString::to_string).collect() }))
+    Ok(JsonResponse(BlocksResponse {
+        user_ids: private.blocked.iter().map(ToString::to_string).collect(),
+    }))
 }
 
 /// `PUT /v1/blocks/{user}`
 pub(crate) async fn block(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-    InPaths([user]): InPaths<1>,
+    PathParams([user]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
     set_blocked(&shared, actor, user_id(&user)?, true).await
 }
@@ -180,7 +182,7 @@ pub(crate) async fn block(
 pub(crate) async fn unblock(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
-    InPaths([user]): InPaths<1>,
+    PathParams([user]): PathParams<1>,
 ) -> Result<StatusCode, Refused> {
     set_blocked(&shared, actor, user_id(&user)?, false).await
 }
@@ -199,20 +201,20 @@ async fn set_blocked(
     else {
         return Err(internal().into());
     };
-    if let Some(direct) = shared.world.direct_id(&actor.tenant, &actor.user, &user)
+    if let Some(direct) = shared.env.world.direct_id(&actor.tenant, &actor.user, &user)
         && since.is_some()
     {
         shared.route.command(direct, actor.clone(), command(since)).await?;
     }
-    tell_presence(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
+    update_presence_privacy(shared, &actor, &*person(shared, &actor, actor.user.clone()).await?);
     Ok(StatusCode::NO_CONTENT)
 }
 
 /// Others may still be shown when a user was last there who has no session that follows their
 /// stream.
-fn tell_presence(shared: &Shared, actor: &Actor, person: &PersonView) {
+fn update_presence_privacy(shared: &Shared, actor: &Actor, person: &PersonView) {
     if let Some(private) = &person.private {
-        shared.presences.allow_away(actor, people::privacy(private));
+        shared.presences.update_privacy(actor, people::privacy(private));
     }
 }
 
@@ -220,22 +222,22 @@ fn tell_presence(shared: &Shared, actor: &Actor, person: &PersonView) {
 pub(crate) async fn configure(
     State(shared): State<Arc<Shared>>,
     user: User,
-    path: InPath,
+    path: PathParam,
     Json(patch): Json<PatchConversationSettings>,
-) -> Result<Out<ConversationSettingsPayload>, Refused> {
+) -> Result<JsonResponse<ConversationSettingsPayload>, Refused> {
     let conversation = path.conversation(&shared, &user)?;
     let own = own_stream(&shared, &user.actor)?;
     let command = || UserCommand::Configure { conversation, change: patch.into() };
-    let mut retries = 0..UNTOLD_RETRIES;
+    let mut retries = 0..JOIN_RETRIES;
     loop {
         match shared.route.command(own, user.actor.clone(), command()).await {
-            Ok(Answer::Configured(settings)) => return Ok(Out(settings.into())),
+            Ok(Answer::Configured(settings)) => return Ok(JsonResponse(settings.into())),
             Ok(_) => return Err(internal().into()),
             Err(refusal) if refusal.code == ErrorCode::NotAMember => {
                 // Their stream is told a moment after they have joined.
                 is_member(&shared, &user.actor, conversation).await?;
                 retries.next().ok_or(refusal)?;
-                tokio::time::sleep(UNTOLD_BACKOFF).await;
+                tokio::time::sleep(JOIN_BACKOFF).await;
             }
             Err(refusal) => return Err(refusal.into()),
         }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
@@ -10,33 +10,33 @@ use wire::client::http::{DeviceReceipt, ReceiptsEntry, ReceiptsResponse};
 use wire::command::{Answer, Query};
 use wire::receipt::MemberReceipts;
 
-use super::extract::{InPath, With};
 use super::people;
-use super::problem::Refused;
-use crate::session::frame::internal;
+use crate::extract::{PathParam, UserWithParams};
+use crate::problem::Refused;
+use crate::problem::internal;
 use crate::shared::Shared;
 
 /// Which message is asked about.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct Asked {
+pub(crate) struct ReceiptsParams {
     seq: Option<u64>,
 }
 
 pub(crate) async fn receipts(
     State(shared): State<Arc<Shared>>,
-    With { user, parameters: Asked { seq } }: With<Asked>,
-    path: InPath,
-) -> Result<Out<ReceiptsResponse>, Refused> {
-    shared.shedding.admit(Work::Reads)?;
+    UserWithParams { user, parameters: ReceiptsParams { seq } }: UserWithParams<ReceiptsParams>,
+    path: PathParam,
+) -> Result<JsonResponse<ReceiptsResponse>, Refused> {
+    shared.admission.shedding.admit(Work::Reads)?;
     let id = path.conversation(&shared, &user)?;
     let actor = &user.actor;
-    let asked = async {
+    let receipts = async {
         let query = Query::Receipts { seq };
         Ok::<_, Refused>(shared.route.query(id, Some(actor.clone()), query).await?)
     };
     let person = people::person(&shared, actor, actor.user.clone());
-    let (answer, person) = tokio::try_join!(asked, person)?;
+    let (answer, person) = tokio::try_join!(receipts, person)?;
     let Answer::Receipts { mut members, mut read_count } = answer else {
         return Err(internal().into());
     };
@@ -49,7 +49,7 @@ pub(crate) async fn receipts(
         read_count = read_count.and(seq).map(|seq| u32::from(has_read(seq)));
     }
     let members = members.into_iter().map(entry).collect();
-    Ok(Out(ReceiptsResponse { members, read_count }))
+    Ok(JsonResponse(ReceiptsResponse { members, read_count }))
 }
 
 fn entry(member: MemberReceipts) -> ReceiptsEntry {

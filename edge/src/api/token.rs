@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use axum::Json as Out;
+use axum::Json as JsonResponse;
 use axum::extract::{Request, State};
 use limits::overload::Work;
 use tasks::clock::unix_ms;
@@ -11,17 +11,15 @@ use wire::DeviceId;
 use wire::client::http::{StreamTokenRequest, StreamTokenResponse};
 use wire::command::Actor;
 
-use super::extract::{Json, User};
-use super::problem::Refused;
-use crate::gate;
-use crate::rates::Devices;
+use crate::extract::{Json, User};
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 pub(crate) async fn stream_token(
     State(shared): State<Arc<Shared>>,
     user: User,
     request: Request,
-) -> Result<Out<StreamTokenResponse>, Refused> {
+) -> Result<JsonResponse<StreamTokenResponse>, Refused> {
     let StreamTokenRequest { device_id } = Json::or_default(request, &shared).await?;
     let device = device_id
         .map(DeviceId::new)
@@ -29,20 +27,14 @@ pub(crate) async fn stream_token(
         .map_err(|error| Refused::bad_request(error.to_string()))?;
     // The checks of the upgrade: a browser cannot see why one was refused.
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
-    let most = shared.rates.limits(&actor.tenant).sessions_per_device_type;
-    if !shared.places.is_available(&Devices::of(&actor), most.into()) {
-        return Err(gate::too_many_sessions(&actor));
-    }
-    if shared.sessions.len() >= shared.limits.sessions {
-        return Err(gate::overloaded());
-    }
-    shared.shedding.admit(Work::Connections)?;
-    let ttl_s = shared.limits.stream_token.as_secs();
-    let issued = shared.verifier().issue_stream(&user.claims, device, ttl_s, unix_ms());
+    shared.admission.check_session(&actor, shared.sessions.registry.len())?;
+    shared.admission.shedding.admit(Work::Connections)?;
+    let ttl_s = shared.env.limits.stream_token.as_secs();
+    let issued = shared.auth.verifier().issue_stream(&user.claims, device, ttl_s, unix_ms());
     let auth::StreamToken { token, expires_at_ms } =
         issued.map_err(|error| Refused::new(error.code(), error.to_string()))?;
-    let url = format!("{}/v1/stream", websocket_url(&shared.public_url));
-    Ok(Out(StreamTokenResponse { token, expires_at_ms, url }))
+    let url = format!("{}/v1/stream", websocket_url(&shared.env.public_url));
+    Ok(JsonResponse(StreamTokenResponse { token, expires_at_ms, url }))
 }
 
 fn websocket_url(url: &str) -> String {

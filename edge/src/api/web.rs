@@ -11,7 +11,7 @@ use http::Method;
 use http::request::Parts;
 use wire::ErrorCode;
 
-use super::problem::Refused;
+use crate::problem::Refused;
 use crate::shared::Shared;
 
 /// Answers every path that is no route.
@@ -28,13 +28,14 @@ pub(super) async fn file(
 /// Where the page may connect: to each edge, and to each provider at which it signs users in.
 fn connect_src(shared: &Shared) -> Vec<String> {
     let mut origins = BTreeSet::new();
-    let edges = (shared.edges)().into_iter().map(|(_, url)| url).chain([shared.public_url.clone()]);
+    let edges =
+        (shared.env.edges)().into_iter().map(|(_, url)| url).chain([shared.env.public_url.clone()]);
     for edge in edges.filter_map(|url| origin(&url)) {
         origins.extend([edge.replacen("http", "ws", 1), edge]);
     }
-    for (issuer, _) in shared.world.sign_ins() {
+    for (issuer, _) in shared.env.world.sign_ins() {
         origins.extend(origin(&issuer));
-        origins.extend(shared.issuers.token_origin(&issuer));
+        origins.extend(shared.auth.issuers.token_origin(&issuer));
     }
     origins.into_iter().collect()
 }

@@ -25,7 +25,7 @@ pub(crate) struct Flights(Mutex<Table>);
 struct Table {
     by_key: HashMap<Key, Flight>,
     /// Numbers them.
-    begun: u64,
+    last_id: u64,
 }
 
 #[derive(Clone)]
@@ -55,8 +55,8 @@ impl Flights {
             return (flight.clone(), None);
         }
         let (sender, page) = watch::channel(None);
-        flights.begun += 1;
-        let flight = Flight { number: flights.begun, page };
+        flights.last_id += 1;
+        let flight = Flight { number: flights.last_id, page };
         flights.by_key.insert(key.clone(), flight.clone());
         (flight, Some(sender))
     }

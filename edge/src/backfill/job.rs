@@ -7,7 +7,7 @@ use wire::client::request::SyncAfter;
 use wire::command::Query;
 use wire::limits::SYNC_CHANGES;
 
-use super::wanted::Wanted;
+use super::gap::Gap;
 
 /// Messages or changes asked for at once. The home cuts a page by bytes as well.
 pub(super) const PAGE: u16 = 100;
@@ -52,7 +52,7 @@ impl Job {
 
     /// What to ask the home now, and whether in the user's name.
     /// Asks for at most so many messages or changes.
-    pub(super) fn question(&self, limit: u16) -> Option<(Query, bool)> {
+    pub(super) fn next_query(&self, limit: u16) -> Option<(Query, bool)> {
         match self.step {
             Step::Probe { .. } => {
                 Some((Query::History { before: None, after: None, limit: 1, notes: false }, true))
@@ -69,12 +69,12 @@ impl Job {
     }
 
     /// What of this others may want, too.
-    pub(super) fn wanted(&self) -> Option<Wanted> {
+    pub(super) fn gap(&self) -> Option<Gap> {
         let Place { ver, .. } = self.have();
         match self.step {
             Step::Probe { .. } | Step::Await { .. } => None,
-            Step::Messages { after } => Some(Wanted::Messages { after, at_ver: ver }),
-            Step::Changes => Some(Wanted::Changes { after: ver }),
+            Step::Messages { after } => Some(Gap::Messages { after, at_ver: ver }),
+            Step::Changes => Some(Gap::Changes { after: ver }),
         }
     }
 
@@ -86,7 +86,7 @@ impl Job {
         match after {
             SyncAfter::Seq(after) => {
                 self.progress.claim(after);
-                self.ask_after(after);
+                self.continue_after(after);
                 None
             }
             SyncAfter::Ver(after) => {
@@ -119,7 +119,7 @@ impl Job {
     }
 
     /// On with the messages after `after`, or with the changes if there are no more messages.
-    pub(super) fn ask_after(&mut self, after: u64) {
+    pub(super) fn continue_after(&mut self, after: u64) {
         let is_done = after >= self.seq_max();
         self.step = if is_done { Step::Changes } else { Step::Messages { after } };
     }
@@ -131,7 +131,7 @@ impl Job {
             (Step::Await { .. }, _) => self.step = Step::Await { after },
             (Step::Messages { .. } | Step::Changes, SyncAfter::Seq(after)) => {
                 self.progress.claim(after);
-                self.ask_after(after);
+                self.continue_after(after);
             }
             (Step::Messages { .. } | Step::Changes, SyncAfter::Ver(_)) => {
                 let have = self.have().max(self.live_until);
@@ -166,7 +166,7 @@ mod tests {
         assert_eq!(job.step, Step::Messages { after: 3 });
         assert!(job.is_before_changes(Place { ver: 9, seq: 5 }));
         assert!(!job.is_before_changes(Place { ver: 11, seq: 6 }), "it comes as a change");
-        job.ask_after(job.seq_max());
+        job.continue_after(job.seq_max());
         assert_eq!((job.step, job.have().ver), (Step::Changes, 9));
     }
 

@@ -16,31 +16,33 @@ use wire::client::request::SyncAfter;
 use wire::command::{Answer, Delivery, Refusal};
 use wire::{ConversationId, ErrorCode};
 
+use super::Backfills;
 use super::job::{Job, PAGE, Step};
 use super::page;
-use super::requests::BackfillRequest;
 use super::sync::{self, Sync};
+use crate::admission::page_memory::Reservation;
+use crate::client::backfill_queue::BackfillRequest;
+use crate::client::{Session, TOO_SLOW};
 use crate::delivery::effects::Effects;
-use crate::memory::Held;
-use crate::session::frame::{self, Echo};
-use crate::session::outbox::{Bound, Queued};
-use crate::session::state::{self, Session};
-use crate::shared::Shared;
+use crate::outbox::frame::{self, Echo};
+use crate::outbox::{Bound, Queued};
+use crate::problem::internal;
+use crate::route::feed::Feed as _;
 
 /// Questions under way at once.
-const QUESTIONS_MAX: usize = 8;
+const IN_FLIGHT_MAX: usize = 8;
 /// Pause before something that did not work is tried again.
-const PAUSE: Duration = Duration::from_millis(100);
+const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// Held until its changes are in the outbox.
-type Answered = (ConversationId, u64, Result<Answer, Refusal>, Option<Held>);
+type Response = (ConversationId, u64, Result<Answer, Refusal>, Option<Reservation>);
 
 struct Runner {
-    shared: Arc<Shared>,
+    backfills: Arc<Backfills>,
     session: Arc<Session>,
     jobs: HashMap<ConversationId, Job>,
     syncs: HashMap<u64, Sync>,
-    questions: FuturesUnordered<BoxFuture<'static, Answered>>,
+    in_flight: FuturesUnordered<BoxFuture<'static, Response>>,
     /// Jobs that have no question under way and want one.
     ready: Vec<ConversationId>,
     /// Jobs that are looked at again after a pause.
@@ -51,13 +53,13 @@ struct Runner {
 }
 
 /// Runs until there is nothing to do, or the session ends.
-pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>) {
+pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
     let mut runner = Runner {
-        shared,
+        backfills,
         session,
         jobs: HashMap::new(),
         syncs: HashMap::new(),
-        questions: FuturesUnordered::new(),
+        in_flight: FuturesUnordered::new(),
         ready: Vec::new(),
         paused: Vec::new(),
         next: 0,
@@ -77,18 +79,18 @@ pub(super) async fn run(shared: Arc<Shared>, session: Arc<Session>) {
             }
             continue;
         }
-        runner.ask();
+        runner.send_queries();
         // The last job may have ended without a question.
         if runner.jobs.is_empty() && runner.session.backfill.is_finished() {
             return;
         }
         tokio::select! {
-            Some((conversation, generation, result, held)) = runner.questions.next(), if !runner.questions.is_empty() => {
-                runner.answered(conversation, generation, result).await;
-                drop(held);
+            Some((conversation, generation, result, reservation)) = runner.in_flight.next(), if !runner.in_flight.is_empty() => {
+                runner.on_response(conversation, generation, result).await;
+                drop(reservation);
             }
             request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.take(request),
-            () = tokio::time::sleep(PAUSE), if !runner.paused.is_empty() => runner.look_again(),
+            () = tokio::time::sleep(RETRY_DELAY), if !runner.paused.is_empty() => runner.retry_paused(),
         }
     }
 }
@@ -129,7 +131,9 @@ impl Runner {
         let number = self.next;
         self.syncs.insert(number, Sync::new(re, after.len()));
         for (conversation, after) in after {
-            if let Err(refusal) = self.shared.admits(&self.session.actor.tenant, &conversation) {
+            if let Err(refusal) =
+                self.backfills.env.check_conversation(&self.session.actor.tenant, &conversation)
+            {
                 self.report(&conversation, &[number], &refusal);
             } else if self.jobs.contains_key(&conversation) {
                 self.restart(conversation, after, vec![number]);
@@ -161,10 +165,11 @@ impl Runner {
     /// Takes the session off the live events, if it is attached.
     fn first_step(&self, conversation: ConversationId, after: SyncAfter, job: &mut Job) {
         let session = &self.session;
-        let paused = self.shared.route.interest(&conversation, |i| i.pause(session, &conversation));
+        let paused =
+            self.backfills.route.interest(&conversation, |i| i.pause(session, &conversation));
         match paused {
             Some(Pause::At(have)) => {
-                session.outbox.take_back(&conversation, after);
+                session.outbox.withdraw(&conversation, after);
                 if let Some(place) = job.begin(after, have) {
                     session.outbox.push_always(sync::reset(conversation, place));
                 }
@@ -172,7 +177,7 @@ impl Runner {
             // Its request is on the way. What is queued must not go before the answer, which
             // repeats it.
             Some(Pause::Already) => {
-                session.outbox.take_back(&conversation, after);
+                session.outbox.withdraw(&conversation, after);
                 job.step = Step::Await { after };
             }
             Some(Pause::Pending) => job.step = Step::Await { after },
@@ -191,7 +196,7 @@ impl Runner {
     fn restart(&mut self, conversation: ConversationId, after: SyncAfter, syncs: Vec<u64>) {
         self.next += 1;
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
-        self.session.outbox.take_back(&conversation, after);
+        self.session.outbox.withdraw(&conversation, after);
         let reset = job.restart(after);
         job.generation = self.next;
         job.syncs.extend(syncs);
@@ -204,8 +209,8 @@ impl Runner {
     }
 
     /// Sends questions for the jobs that want one.
-    fn ask(&mut self) {
-        while self.questions.len() < QUESTIONS_MAX {
+    fn send_queries(&mut self) {
+        while self.in_flight.len() < IN_FLIGHT_MAX {
             let Some(conversation) = self.ready.pop() else { break };
             let Some(job) = self.jobs.get(&conversation) else { continue };
             if job.step == Step::Changes && self.rejoin(conversation) {
@@ -213,24 +218,24 @@ impl Runner {
             }
             let Some(job) = self.jobs.get(&conversation) else { continue };
             // All questions together ask for one page.
-            let asked = (self.questions.len() + self.ready.len() + 1).min(QUESTIONS_MAX) as u16;
-            let Some((query, as_user)) = job.question(PAGE / asked) else { continue };
-            let question = page::ask(
-                self.shared.clone(),
+            let queries = (self.in_flight.len() + self.ready.len() + 1).min(IN_FLIGHT_MAX) as u16;
+            let Some((query, as_user)) = job.next_query(PAGE / queries) else { continue };
+            let response = page::request(
+                self.backfills.clone(),
                 self.session.actor.clone(),
                 (conversation, query, as_user),
-                job.wanted(),
-                PAGE / asked,
+                job.gap(),
+                PAGE / queries,
             );
             let generation = job.generation;
-            self.questions.push(Box::pin(async move {
-                let (result, held) = question.await;
-                (conversation, generation, result, held)
+            self.in_flight.push(Box::pin(async move {
+                let (result, reservation) = response.await;
+                (conversation, generation, result, reservation)
             }));
         }
     }
 
-    async fn answered(
+    async fn on_response(
         &mut self,
         conversation: ConversationId,
         generation: u64,
@@ -249,17 +254,17 @@ impl Runner {
                 let last = messages.iter().filter_map(|change| place(change)).next_back();
                 let last = last.filter(|last| has_more && job.is_before_changes(*last));
                 let next = last.map_or(job.seq_max(), |last| last.seq).max(after);
-                let wanted = |change: &wire::change::Recorded| {
+                let is_missing = |change: &wire::change::Recorded| {
                     place(change).is_some_and(|at| at.seq > after && job.is_before_changes(at))
                 };
                 let messages = messages
                     .into_iter()
-                    .filter(wanted)
+                    .filter(is_missing)
                     .map(|change| Delivery { change, view: None });
                 (messages.collect(), Some(next))
             }
             (Step::Changes, Ok(Answer::Changes { changes, .. })) => (changes, None),
-            _ => return self.refused(conversation, &frame::internal()),
+            _ => return self.refused(conversation, &internal()),
         };
         let (deliveries, next): (Vec<Delivery>, Option<u64>) = deliveries;
         let nothing = deliveries.is_empty() && next.is_none();
@@ -269,7 +274,7 @@ impl Runner {
             }
         }
         if let (Some(next), Some(job)) = (next, self.jobs.get_mut(&conversation)) {
-            job.ask_after(next);
+            job.continue_after(next);
         }
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         if nothing && job.progress.is_short() {
@@ -289,8 +294,8 @@ impl Runner {
         delivery: Delivery,
         moves: bool,
     ) -> bool {
-        let bound = self.shared.limits.outbox();
-        let deadline = self.slow_since.map(|since| since + self.shared.limits.behind);
+        let bound = Bound::new(&self.backfills.env.limits);
+        let deadline = self.slow_since.map(|since| since + self.backfills.env.limits.behind);
         let room = std::future::poll_fn(|cx| self.session.outbox.poll_room(cx, bound));
         let has_room = match deadline {
             Some(deadline) => tokio::time::timeout_at(deadline, room).await,
@@ -300,11 +305,11 @@ impl Runner {
             Ok(true) => {}
             Ok(false) => return false,
             Err(_) => {
-                self.session.outbox.close(state::TOO_SLOW);
+                self.session.outbox.close(TOO_SLOW);
                 return false;
             }
         }
-        let event = self.shared.route.encoder.encode(delivery);
+        let event = self.backfills.dispatcher.encoder.encode(delivery);
         let Some(job) = self.jobs.get_mut(&conversation) else { return false };
         if moves && event.ver() <= job.have().ver {
             return true;
@@ -320,13 +325,13 @@ impl Runner {
             let seq = event.seqs().map_or(job.have().seq, |seqs| seqs.after);
             job.progress.brought(Place { ver: event.ver(), seq }, event.epoch());
         }
-        self.shared.route.apply(effects);
+        self.backfills.dispatcher.apply(effects);
         if !is_removed {
             return true;
         }
         let (session, ver) = (&self.session, event.ver());
         let again =
-            self.shared.route.interest(&conversation, |i| i.remove(session, &conversation, ver));
+            self.backfills.route.interest(&conversation, |i| i.remove(session, &conversation, ver));
         let (Some(again), Some(job)) = (again, self.jobs.get_mut(&conversation)) else {
             self.give_up(&conversation, &not_a_member());
             return false;
@@ -339,12 +344,12 @@ impl Runner {
 
     /// True when the session is live again, or gone from the conversation.
     fn rejoin(&mut self, conversation: ConversationId) -> bool {
-        let mut effects = Effects::new(self.shared.limits.outbox());
+        let mut effects = self.backfills.dispatcher.effects();
         let Some(job) = self.jobs.get_mut(&conversation) else { return true };
         let (session, progress) = (&self.session, &mut job.progress);
-        let rejoined = (self.shared.route)
+        let rejoined = (self.backfills.route)
             .interest(&conversation, |i| i.rejoin(session, &conversation, progress, &mut effects));
-        self.shared.route.apply(effects);
+        self.backfills.dispatcher.apply(effects);
         match rejoined {
             Rejoined::Live { head } => {
                 let Some(job) = self.jobs.remove(&conversation) else { return true };
@@ -368,7 +373,12 @@ impl Runner {
 
     /// The home lets the user read a conversation that the session was not attached to.
     fn admitted(&mut self, conversation: ConversationId, after: SyncAfter) {
-        self.shared.route.attach(&self.session, conversation, StartAt::Now { at_ver: 0 }, None);
+        self.backfills.dispatcher.attach(
+            &self.session,
+            conversation,
+            StartAt::Now { at_ver: 0 },
+            None,
+        );
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
         // No live event goes before the answer to the sync.
         self.first_step(conversation, after, &mut job);
@@ -394,7 +404,7 @@ impl Runner {
             }
             Step::Changes if refusal.code == ErrorCode::NotFound => {
                 self.jobs.remove(&conversation);
-                self.shared
+                self.backfills
                     .route
                     .interest(&conversation, |i| i.remove(&self.session, &conversation, u64::MAX));
             }
@@ -435,7 +445,7 @@ impl Runner {
         }
     }
 
-    fn look_again(&mut self) {
+    fn retry_paused(&mut self) {
         for conversation in std::mem::take(&mut self.paused) {
             let Some(job) = self.jobs.get(&conversation) else { continue };
             match job.step {
@@ -451,7 +461,7 @@ impl Runner {
     fn still_waiting(&mut self, conversation: ConversationId, after: SyncAfter) {
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
         self.first_step(conversation, after, &mut job);
-        let late = job.since.elapsed() >= self.shared.limits.home_deadline;
+        let late = job.since.elapsed() >= self.backfills.env.limits.home_deadline;
         let refusal = match job.step {
             // The owner, asked for the members, did not name the user.
             Step::Probe { .. } if job.probed => not_a_member(),

@@ -3,7 +3,7 @@
 //!
 //! The home is asked once. Those who want the page meanwhile wait for the same answer; those who
 //! come later, here or at another edge of the region, find it in the region's [soft state](regional).
-//! So that they want the same page, pages begin at multiples of [`STEP`].
+//! So that they want the same page, pages begin at multiples of [`PAGE_ALIGNMENT`].
 
 use std::sync::Arc;
 
@@ -13,54 +13,60 @@ use wire::command::{Answer, Query, Refusal};
 use wire::stream::FromOwner;
 use wire::{ConversationId, TenantId};
 
+use super::Backfills;
 use super::flights::{Flight, Key, Page};
+use super::gap::{Gap, Part};
 use super::job::PAGE;
-use super::wanted::{Part, Wanted};
-use crate::memory::Held;
-use crate::shared::Shared;
+use crate::admission::page_memory::Reservation;
 
 /// See the module. Half a page, so that each brings at least as much that is new.
-const STEP: u64 = PAGE as u64 / 2;
+const PAGE_ALIGNMENT: u64 = PAGE as u64 / 2;
 /// A page that was found may be too old. The next one is asked of the home.
 const TRIES: usize = 3;
 
 /// Brings at most `limit` of what is wanted. None: there is no page to share, so ask the home for
 /// exactly this. Whoever begins a flight pays for all of its page, however little of it they want.
 pub(super) async fn fetch(
-    shared: &Arc<Shared>,
+    backfills: &Arc<Backfills>,
     tenant: &TenantId,
     conversation: ConversationId,
-    wanted: Wanted,
-    (limit, held): (u16, Option<&Held>),
+    gap: Gap,
+    (limit, reservation): (u16, Option<&Reservation>),
 ) -> Option<Result<Answer, Refusal>> {
-    let epoch = shared.route.interest(&conversation, |i| i.epoch(&conversation))?;
-    let (has_changes, after) = match wanted {
-        Wanted::Messages { after, .. } => (false, after),
-        Wanted::Changes { after } => (true, after),
+    let epoch = backfills.route.interest(&conversation, |i| i.epoch(&conversation))?;
+    let (has_changes, after) = match gap {
+        Gap::Messages { after, .. } => (false, after),
+        Gap::Changes { after } => (true, after),
     };
-    let key = Key { conversation, epoch, has_changes, from: after / STEP * STEP };
+    let key =
+        Key { conversation, epoch, has_changes, from: after / PAGE_ALIGNMENT * PAGE_ALIGNMENT };
     for _ in 0..TRIES {
-        let (Flight { number, mut page }, sender) = shared.pages.join(&key);
-        let payer = held.filter(|_| sender.is_some());
+        let (Flight { number, mut page }, sender) = backfills.pages.join(&key);
+        let payer = reservation.filter(|_| sender.is_some());
         match sender {
             // In a task of its own: a session that reads slowly would hold up the others.
             Some(sender) => {
-                let fly =
-                    fly(shared.clone(), tenant.clone(), (key.clone(), number), wanted, sender);
-                shared.tasks.spawn_until_stop("page", fly);
+                let run_flight = run_flight(
+                    backfills.clone(),
+                    tenant.clone(),
+                    (key.clone(), number),
+                    gap,
+                    sender,
+                );
+                backfills.env.tasks.spawn_until_stop("page", run_flight);
             }
             None => count("shared"),
         }
         let page = page.wait_for(Option::is_some).await.ok()?.clone()?;
         if let (Some(payer), Ok(answer)) = (payer, &page.answer) {
-            payer.charge(weight_of(answer));
+            payer.charge(size_of_page(answer));
         }
         match &page.answer {
             Err(refusal) => return Some(Err(refusal.clone())),
-            Ok(answer) => match wanted.part_of(answer, limit, page.is_fresh) {
+            Ok(answer) => match gap.part_of(answer, limit, page.is_fresh) {
                 Part::Some(part) => return Some(Ok(part)),
                 Part::Never => return None,
-                Part::NotYet => shared.pages.leave(&key, number),
+                Part::NotYet => backfills.pages.leave(&key, number),
             },
         }
     }
@@ -68,22 +74,22 @@ pub(super) async fn fetch(
 }
 
 /// Brings a page to all who wait for it, and tells the region.
-async fn fly(
-    shared: Arc<Shared>,
+async fn run_flight(
+    backfills: Arc<Backfills>,
     tenant: TenantId,
     (key, number): (Key, u64),
-    wanted: Wanted,
+    gap: Gap,
     sender: watch::Sender<Option<Arc<Page>>>,
 ) {
-    let page = Arc::new(lead(&shared, &tenant, &key, wanted).await);
+    let page = Arc::new(load_page(&backfills, &tenant, &key, gap).await);
     sender.send_replace(Some(page.clone()));
     if page.is_fresh
         && let Ok(answer) = &page.answer
     {
         // Until the region knows it, whoever wants it finds it here.
-        keep(&shared, &tenant, &key, answer).await;
+        keep(&backfills, &tenant, &key, answer).await;
     }
-    shared.pages.leave(&key, number);
+    backfills.pages.leave(&key, number);
 }
 
 /// Counts how a page was come by.
@@ -92,70 +98,71 @@ pub(super) fn count(from: &'static str) {
 }
 
 /// Looks into the region, then asks the home.
-async fn lead(shared: &Arc<Shared>, tenant: &TenantId, key: &Key, wanted: Wanted) -> Page {
-    if let Some(answer) = find(shared, tenant, key).await
-        && matches!(wanted.part_of(&answer, 1, false), Part::Some(_))
+async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap: Gap) -> Page {
+    if let Some(answer) = find(backfills, tenant, key).await
+        && matches!(gap.part_of(&answer, 1, false), Part::Some(_))
     {
         count("region");
         return Page { answer: Ok(answer), is_fresh: false };
     }
     count("home");
-    let query = match wanted {
-        Wanted::Messages { .. } => {
+    let query = match gap {
+        Gap::Messages { .. } => {
             Query::History { before: None, after: Some(key.from), limit: PAGE, notes: false }
         }
-        Wanted::Changes { .. } => Query::Changes { after_ver: key.from, limit: PAGE },
+        Gap::Changes { .. } => Query::Changes { after_ver: key.from, limit: PAGE },
     };
     // The edge asks for itself: it serves the conversation to the session, so the owner has said that
     // the user is a member.
-    let answer = shared.route.query(key.conversation, None, query).await;
+    let answer = backfills.route.query(key.conversation, None, query).await;
     Page { answer, is_fresh: true }
 }
 
 /// What the region calls the page. An edge that withholds features, or has others, gets other
 /// answers from the home.
-fn name(shared: &Shared, tenant: &TenantId, key: &Key) -> PageKey {
+fn name(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     let Key { conversation, epoch, has_changes, from } = key;
     let kind = if *has_changes { "changes" } else { "messages" };
-    let features = shared.route.features();
+    let features = backfills.env.mesh.features();
     let page = format!("{kind}/{from}/{}/{features}", epoch.0);
     PageKey { tenant: tenant.clone(), conversation: *conversation, page }
 }
 
 /// What people have written rests only in the regions of its zone.
-fn may_rest_here(shared: &Shared, key: &Key) -> bool {
-    let zone = shared.world.zone(key.conversation.shard.zone);
-    zone.is_some_and(|zone| zone.regions.contains(&shared.node.region))
+fn may_store_here(backfills: &Backfills, key: &Key) -> bool {
+    let zone = backfills.env.world.zone(key.conversation.shard.zone);
+    zone.is_some_and(|zone| zone.regions.contains(&backfills.env.node.region))
 }
 
-async fn find(shared: &Shared, tenant: &TenantId, key: &Key) -> Option<Answer> {
-    if !may_rest_here(shared, key) {
+async fn find(backfills: &Backfills, tenant: &TenantId, key: &Key) -> Option<Answer> {
+    if !may_store_here(backfills, key) {
         return None;
     }
-    let state = shared.region.state(tenant)?;
-    let page = state.page(&name(shared, tenant, key)).await.ok()??;
+    let state = backfills.region.state(tenant)?;
+    let page = state.page(&name(backfills, tenant, key)).await.ok()??;
     match FromOwner::from_bytes(&page) {
         Ok(FromOwner::Reply { result: Ok(answer), .. }) => Some(answer),
         _ => None,
     }
 }
 
-async fn keep(shared: &Shared, tenant: &TenantId, key: &Key, answer: &Answer) {
+async fn keep(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answer) {
     let is_empty = match answer {
         Answer::History { messages, .. } => messages.is_empty(),
         Answer::Changes { changes, .. } => changes.is_empty(),
         _ => true,
     };
-    let state = shared.region.state(tenant).filter(|_| !is_empty && may_rest_here(shared, key));
+    let state =
+        backfills.region.state(tenant).filter(|_| !is_empty && may_store_here(backfills, key));
     if let Some(state) = state {
         let bytes = FromOwner::Reply { rid: 0, result: Ok(answer.clone()) }.to_bytes();
         // Without it others ask the home.
-        _ = state.keep_page(&name(shared, tenant, key), bytes).await;
+        _ = state.keep_page(&name(backfills, tenant, key), bytes).await;
     }
 }
 
 /// About so many bytes.
-pub(super) fn weight_of(answer: &Answer) -> usize {
+pub(super) fn size_of_page(answer: &Answer) -> usize {
     match answer {
         Answer::History { messages, .. } => {
             messages.iter().map(|message| message.bytes().len()).sum()

@@ -4,8 +4,8 @@ use conversation::delivery::Place;
 use wire::ConversationId;
 use wire::client::event::{SyncDonePayload, SyncResetPayload};
 
-use crate::session::frame::{self, Echo};
-use crate::session::outbox::Queued;
+use crate::outbox::Queued;
+use crate::outbox::frame::{self, Echo};
 
 /// See the module.
 pub(super) struct Sync {

@@ -6,8 +6,8 @@ use conversation::delivery::Place;
 use wire::signal::Signalled;
 use wire::{ConversationId, TenantId, UserId};
 
-use crate::session::outbox::Bound;
-use crate::session::state::Session;
+use crate::client::Session;
+use crate::outbox::Bound;
 
 /// See the module.
 pub(crate) struct Effects {
@@ -18,7 +18,7 @@ pub(crate) struct Effects {
     pub(crate) joins: Vec<(Arc<Session>, ConversationId, u64)>,
     pub(crate) holes: Vec<Hole>,
     /// Sessions that have a direct conversation with a user.
-    pub(crate) meetings: Vec<(Arc<Session>, UserId)>,
+    pub(crate) direct_peers: Vec<(Arc<Session>, UserId)>,
     /// Sessions whose user lets others see more, or less.
     pub(crate) settings: Vec<Arc<Session>>,
     /// Signals for the sessions of their own user, who is of this tenant.
@@ -50,7 +50,7 @@ impl Effects {
             backfills: Vec::new(),
             joins: Vec::new(),
             holes: Vec::new(),
-            meetings: Vec::new(),
+            direct_peers: Vec::new(),
             settings: Vec::new(),
             own_signals: Vec::new(),
         }

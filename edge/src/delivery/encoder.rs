@@ -19,13 +19,13 @@ use wire::command::{Delivery, View};
 use wire::{ConversationId, ConversationKind, Epoch, UserId};
 
 use super::effects::Effects;
+use crate::client::Session;
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
+use crate::outbox::lanes::Lane;
+use crate::outbox::memory::Memory;
+use crate::outbox::{self, Queued};
 use crate::route::homes::Homes;
-use crate::session::encoded::Encoded;
-use crate::session::frame;
-use crate::session::outbox::lanes::Lane;
-use crate::session::outbox::memory::Memory;
-use crate::session::outbox::{self, Queued};
-use crate::session::state::Session;
 
 /// Encodes changes for clients.
 #[derive(Clone)]
@@ -89,7 +89,7 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
 
 /// How a change concerns a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum For {
+enum Viewpoint {
     /// As everyone.
     Member,
     /// It made them a member, with this role.
@@ -109,20 +109,20 @@ pub(crate) struct EncodedEvent {
 
 impl EncodedEvent {
     /// How a change of members concerns a user.
-    fn who(&self, user: &UserId) -> For {
+    fn viewpoint(&self, user: &UserId) -> Viewpoint {
         match &self.delivery.change.event {
             // All lists are sorted.
             Event::Created(created) => match role_in(&created.members, user) {
-                Some(role) => For::Added(role),
-                None => For::Member,
+                Some(role) => Viewpoint::Added(role),
+                None => Viewpoint::Member,
             },
             Event::MembersChanged(changed) => {
                 if let Some(role) = role_in(&changed.added, user) {
-                    For::Added(role)
+                    Viewpoint::Added(role)
                 } else if changed.removed.binary_search(user).is_ok() {
-                    For::Removed
+                    Viewpoint::Removed
                 } else {
-                    For::Member
+                    Viewpoint::Member
                 }
             }
             Event::Message(_)
@@ -141,7 +141,7 @@ impl EncodedEvent {
             | Event::Configured(_)
             | Event::Listed(_)
             | Event::Stored(_)
-            | Event::Unknown(_) => For::Member,
+            | Event::Unknown(_) => Viewpoint::Member,
         }
     }
 
@@ -173,15 +173,15 @@ impl EncodedEvent {
     /// As a stream would bring it to this user; none: it would not.
     pub(crate) fn seen_by(&self, user: &UserId) -> Option<Encoded> {
         let Change { conversation, event, .. } = &*self.delivery.change;
-        let who = match event.audience(conversation.kind) {
+        let viewpoint = match event.audience(conversation.kind) {
             Audience::Nobody | Audience::Sessions => return None,
-            Audience::Members => For::Member,
-            Audience::EachMember => self.who(user),
+            Audience::Members => Viewpoint::Member,
+            Audience::EachMember => self.viewpoint(user),
         };
-        if conversation.kind == ConversationKind::Channel && who == For::Member {
+        if conversation.kind == ConversationKind::Channel && viewpoint == Viewpoint::Member {
             return self.seen_in_channel(user);
         }
-        self.frame(who)
+        self.frame(viewpoint)
     }
 
     /// A reader hears all about themself, and little of the others ([`channel`]).
@@ -203,20 +203,20 @@ impl EncodedEvent {
         {
             return None;
         }
-        self.frame(For::Member)
+        self.frame(Viewpoint::Member)
     }
 
-    fn frame(&self, who: For) -> Option<Encoded> {
-        let form = match who {
-            For::Member => 0,
-            For::Removed => 1,
-            For::Added(role) => 2 + role as usize,
+    fn frame(&self, viewpoint: Viewpoint) -> Option<Encoded> {
+        let form = match viewpoint {
+            Viewpoint::Member => 0,
+            Viewpoint::Removed => 1,
+            Viewpoint::Added(role) => 2 + role as usize,
         };
-        self.frames[form].get_or_init(|| self.encode(who)).clone()
+        self.frames[form].get_or_init(|| self.encode(viewpoint)).clone()
     }
 
     /// None when the owner left out what clients are to be shown.
-    fn encode(&self, who: For) -> Option<Encoded> {
+    fn encode(&self, viewpoint: Viewpoint) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
         if let Some(encoded) = self.without_view() {
             return Some(encoded);
@@ -229,16 +229,16 @@ impl EncodedEvent {
             );
             return None;
         };
-        Some(match who {
-            For::Added(role) => {
+        Some(match viewpoint {
+            Viewpoint::Added(role) => {
                 let payload = joined(&self.names, change, view, role);
                 self.event("conversation.joined", payload)
             }
-            For::Removed => {
+            Viewpoint::Removed => {
                 let payload = left(change);
                 self.event("conversation.left", payload)
             }
-            For::Member => {
+            Viewpoint::Member => {
                 let payload = updated(&self.names, change, view);
                 self.event("conversation.updated", payload)
             }
@@ -400,7 +400,7 @@ impl Delivered for EncodedEvent {
 }
 
 /// Tells a session that it is behind in a conversation, after what it had until `have_seq`.
-pub(crate) fn tell_behind(
+pub(crate) fn notify_behind(
     session: &Session,
     conversation: ConversationId,
     have_seq: u64,

@@ -10,54 +10,54 @@ use wire::{ConversationId, UserId};
 
 use super::effects::Effects;
 use super::encoder::EncodedEvent;
-use crate::session::state::Session;
+use crate::client::Session;
 
 /// What a starting session is told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum AttachProgress {
     /// Its user is in this conversation, by the change `at_ver`.
     Member { conversation: ConversationId, at_ver: u64 },
     /// The owner says where the conversation stands, and that the user may read it.
     Head { conversation: ConversationId, head: ChangeAt },
     /// There are no more conversations, as the user's own stream stands at this `ver`.
-    All { stream: ConversationId, ver: u64 },
+    Complete { stream: ConversationId, ver: u64 },
 }
 
 /// Held by everything that a starting session waits for. It is dropped when the owner has answered.
 #[derive(Clone)]
-pub(crate) struct Guard {
+pub(crate) struct AttachGuard {
     _held: mpsc::Sender<Infallible>,
-    listen: Listen,
+    on_progress: ProgressCallback,
 }
 
 /// Takes what a starting session is told. It is called with locks held.
-pub(crate) type Listen = Arc<dyn Fn(Told) + Send + Sync>;
+pub(crate) type ProgressCallback = Arc<dyn Fn(AttachProgress) + Send + Sync>;
 
-impl Guard {
-    pub(crate) fn new(held: mpsc::Sender<Infallible>, listen: Listen) -> Self {
-        Self { _held: held, listen }
+impl AttachGuard {
+    pub(crate) fn new(held: mpsc::Sender<Infallible>, on_progress: ProgressCallback) -> Self {
+        Self { _held: held, on_progress }
     }
 
-    pub(crate) fn tell(&self, told: Told) {
-        (self.listen)(told);
+    pub(crate) fn report(&self, progress: AttachProgress) {
+        (self.on_progress)(progress);
     }
 }
 
 #[derive(Clone)]
 pub(crate) struct Recipient {
     pub(super) session: Arc<Session>,
-    guard: Option<Guard>,
+    guard: Option<AttachGuard>,
 }
 
 impl Recipient {
-    pub(super) fn new(session: Arc<Session>, guard: Option<Guard>) -> Self {
+    pub(super) fn new(session: Arc<Session>, guard: Option<AttachGuard>) -> Self {
         Self { session, guard }
     }
 
     /// Its session gets the events of a conversation, which stands there.
-    pub(super) fn tell(&self, conversation: ConversationId, head: ChangeAt) {
+    pub(super) fn report(&self, conversation: ConversationId, head: ChangeAt) {
         if let Some(guard) = &self.guard {
-            guard.tell(Told::Head { conversation, head });
+            guard.report(AttachProgress::Head { conversation, head });
         }
     }
 }

@@ -14,6 +14,7 @@ use wire::stream::ToOwner;
 use wire::{ConversationId, ConversationKind};
 
 use super::Interest;
+use crate::route::feed::{RelayWatches, Watches as _};
 
 /// From where the changes of a conversation come.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -21,7 +22,7 @@ pub(super) enum Source {
     #[default]
     Owner,
     /// From the owner; the relay was asked.
-    Asked,
+    Requested,
     /// From the owner, and everything after this change from the relay, too.
     Both {
         after_ver: u64,
@@ -34,27 +35,11 @@ pub(super) enum Source {
 pub(super) struct ToRelay {
     watch: Vec<ConversationId>,
     unwatch: Vec<ConversationId>,
-    asked: HashMap<u64, ConversationId>,
+    pending: HashMap<u64, ConversationId>,
     rids: u64,
 }
 
 impl Interest {
-    /// There is a relay now: whatever is watched is to come through it.
-    pub(crate) fn begin_relay(&mut self) {
-        self.relay = Some(ToRelay::default());
-        let watched: Vec<_> = self.conversations.keys().copied().collect();
-        watched.into_iter().for_each(|conversation| self.want_relay(conversation));
-    }
-
-    /// The relay is gone: the owner is asked for what came after the last change.
-    pub(crate) fn end_relay(&mut self) {
-        self.relay = None;
-        let relayed = self.conversations.iter().filter(|(_, entry)| entry.source == Source::Relay);
-        let relayed: Vec<_> = relayed.map(|(conversation, _)| *conversation).collect();
-        self.conversations.values_mut().for_each(|entry| entry.source = Source::Owner);
-        relayed.iter().for_each(|conversation| self.lagged(conversation));
-    }
-
     /// The owner sends this conversation, and a relay could. A user's own stream is watched by the
     /// one edge that they are at, so a relay would save nothing.
     pub(super) fn want_relay(&mut self, conversation: ConversationId) {
@@ -77,15 +62,40 @@ impl Interest {
         }
     }
 
-    /// Whether [`Interest::frames_to_relay`] has something.
-    pub(crate) fn has_frames_to_relay(&self) -> bool {
+    /// Asks the owner to send no more of a conversation, once the relay sends all that is missing.
+    pub(super) fn leave_owner(&mut self, conversation: &ConversationId) {
+        let Some(entry) = self.conversations.get_mut(conversation) else { return };
+        if let Source::Both { after_ver } = entry.source
+            && entry.watched.last().is_some_and(|last| last >= after_ver)
+        {
+            entry.source = Source::Relay;
+            self.unwatch.push(*conversation);
+        }
+    }
+}
+
+impl RelayWatches for Interest {
+    fn begin_relay(&mut self) {
+        self.relay = Some(ToRelay::default());
+        let watched: Vec<_> = self.conversations.keys().copied().collect();
+        watched.into_iter().for_each(|conversation| self.want_relay(conversation));
+    }
+
+    fn end_relay(&mut self) {
+        self.relay = None;
+        let relayed = self.conversations.iter().filter(|(_, entry)| entry.source == Source::Relay);
+        let relayed: Vec<_> = relayed.map(|(conversation, _)| *conversation).collect();
+        self.conversations.values_mut().for_each(|entry| entry.source = Source::Owner);
+        relayed.iter().for_each(|conversation| self.lagged(conversation));
+    }
+
+    fn has_frames_to_relay(&self) -> bool {
         self.relay
             .as_ref()
             .is_some_and(|relay| !relay.watch.is_empty() || !relay.unwatch.is_empty())
     }
 
-    /// What the relay is to be told, at most `limit` frames.
-    pub(crate) fn frames_to_relay(&mut self, limit: usize) -> Vec<ToOwner> {
+    fn frames_to_relay(&mut self, limit: usize) -> Vec<ToOwner> {
         let mut frames = Vec::new();
         let Some(relay) = &mut self.relay else { return frames };
         while frames.len() < limit {
@@ -96,35 +106,23 @@ impl Interest {
             let Some(conversation) = relay.watch.pop() else { break };
             let entry = self.conversations.get_mut(&conversation);
             let Some(entry) = entry.filter(|entry| entry.source == Source::Owner) else { continue };
-            entry.source = Source::Asked;
+            entry.source = Source::Requested;
             relay.rids += 1;
-            relay.asked.insert(relay.rids, conversation);
+            relay.pending.insert(relay.rids, conversation);
             frames.push(ToOwner::watch_from_now(relay.rids, conversation));
         }
         frames
     }
 
-    /// The relay's answer to a watch.
-    pub(crate) fn relay_answered(&mut self, rid: u64, result: Result<Answer, Refusal>) {
+    fn relay_answered(&mut self, rid: u64, result: Result<Answer, Refusal>) {
         let Some(relay) = &mut self.relay else { return };
-        let Some(conversation) = relay.asked.remove(&rid) else { return };
+        let Some(conversation) = relay.pending.remove(&rid) else { return };
         let entry = self.conversations.get_mut(&conversation);
-        let Some(entry) = entry.filter(|entry| entry.source == Source::Asked) else { return };
+        let Some(entry) = entry.filter(|entry| entry.source == Source::Requested) else { return };
         entry.source = match result {
             Ok(Answer::Watching { head_ver, .. }) => Source::Both { after_ver: head_ver },
             Ok(_) | Err(_) => Source::Owner,
         };
         self.leave_owner(&conversation);
-    }
-
-    /// Asks the owner to send no more of a conversation, once the relay sends all that is missing.
-    pub(super) fn leave_owner(&mut self, conversation: &ConversationId) {
-        let Some(entry) = self.conversations.get_mut(conversation) else { return };
-        if let Source::Both { after_ver } = entry.source
-            && entry.watched.last().is_some_and(|last| last >= after_ver)
-        {
-            entry.source = Source::Relay;
-            self.unwatch.push(*conversation);
-        }
     }
 }

@@ -9,13 +9,6 @@ use super::Interest;
 use super::recipient::Recipient;
 
 impl Interest {
-    /// An answer of the owner shows a conversation as of this change.
-    pub(crate) fn note_shown(&mut self, conversation: &ConversationId, ver: u64) {
-        if let Some(entry) = self.conversations.get_mut(conversation) {
-            entry.shown_ver = entry.shown_ver.max(ver);
-        }
-    }
-
     /// The last change that anybody here has got, or was shown in an answer; 0 without a session.
     pub(crate) fn shown(&self, conversation: &ConversationId) -> u64 {
         let entry = self.conversations.get(conversation);

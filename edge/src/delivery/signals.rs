@@ -1,15 +1,18 @@
 //! Signals on their way from an owner to the sessions that are to hear of them.
 
-use wire::client::event::ReceiptKind;
-use wire::signal::Signalled;
+use wire::client::event::{ReceiptKind, ReceiptPayload, TypingPayload, TypingState};
+use wire::limits::TYPING_MS;
+use wire::signal::{Signal, Signalled};
 use wire::{ConversationId, ConversationKind};
 
 use super::Interest;
 use super::effects::Effects;
 use super::recipient::Recipient;
-use crate::session::outbox::{Bound, Queued};
-use crate::session::reading::{self, Heard};
-use crate::signals;
+use crate::client::receipts::{self, Visibility};
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
+use crate::outbox::lanes::Lane;
+use crate::outbox::{Bound, Queued};
 
 impl Interest {
     /// A signal came from the owner.
@@ -29,20 +32,44 @@ impl Interest {
     /// Offers a signal to the live sessions of `watched`, as far as they have room.
     pub(crate) fn signal_to(&self, watched: &ConversationId, signalled: &Signalled, bound: Bound) {
         let Some(entry) = self.conversations.get(watched) else { return };
-        let Some((lane, frame)) = signals::encode(signalled) else { return };
+        let Some((lane, frame)) = encode(signalled) else { return };
         let mut delivered = None;
         for Recipient { session, .. } in entry.watched.live() {
-            let frame = match reading::hears(session, signalled) {
-                Heard::Nothing => continue,
-                Heard::All => frame.clone(),
-                Heard::Delivered(seq) => delivered
-                    .get_or_insert_with(|| {
-                        signals::encode_receipt(signalled, ReceiptKind::Delivered, seq)
-                    })
+            let frame = match receipts::visibility(session, signalled) {
+                Visibility::Hidden => continue,
+                Visibility::Full => frame.clone(),
+                Visibility::Delivered(seq) => delivered
+                    .get_or_insert_with(|| encode_receipt(signalled, ReceiptKind::Delivered, seq))
                     .clone(),
             };
             let queued = Queued { conversation: Some(signalled.conversation), seq: 0, frame };
             session.outbox.push_to(lane, queued, bound);
         }
     }
+}
+
+/// As clients see it; none for one that this version does not know.
+fn encode(signalled: &Signalled) -> Option<(Lane, Encoded)> {
+    let conversation = Some(signalled.conversation.to_string());
+    match &signalled.signal {
+        Signal::Typing { active } => {
+            let payload = TypingPayload {
+                user_id: signalled.user.to_string(),
+                state: TypingState::of(*active),
+                expires_ms: if *active { TYPING_MS } else { 0 },
+            };
+            Some((Lane::Typing, frame::notice("typing", conversation, payload)))
+        }
+        Signal::Receipt { read, seq, .. } => {
+            let kind = if *read { ReceiptKind::Read } else { ReceiptKind::Delivered };
+            Some((Lane::Receipts, encode_receipt(signalled, kind, *seq)))
+        }
+        Signal::Unknown(_) => None,
+    }
+}
+
+/// How far the user of a receipt is.
+fn encode_receipt(signalled: &Signalled, kind: ReceiptKind, seq: u64) -> Encoded {
+    let payload = ReceiptPayload { user_id: signalled.user.to_string(), kind, seq };
+    frame::notice("receipt", Some(signalled.conversation.to_string()), payload)
 }

@@ -18,15 +18,15 @@ use topology::World;
 use wire::stream::{FromPresenceHub, PRESENCE_USERS_PER_FRAME, ToPresenceHub};
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
-use super::{link, place};
+use super::{link, placement};
 
 /// The edges of a region have so long to tell a new hub whom they have. Before, it says of nobody
 /// that they are offline.
 const SETTLE: Duration = Duration::from_secs(2);
 /// Between two packets to an edge of the region: most changes end there, so many go in one.
-const SPREAD_PACE: Duration = Duration::from_millis(100);
+const LOCAL_SEND_INTERVAL: Duration = Duration::from_millis(100);
 /// An edge whose stream has broken has so long to come back, unless it is said to be dead.
-const RETURN: Duration = Duration::from_secs(5);
+const RECONNECT_GRACE: Duration = Duration::from_secs(5);
 /// Users whom one stream watches. More are not, and so are offline to those who ask there.
 const WATCHES_MAX: usize = 1_000_000;
 
@@ -44,9 +44,9 @@ struct State {
     streams: HashMap<StreamId, Arc<Notify>>,
     /// Ends the newest stream of each node.
     latest: HashMap<NodeId, CancellationToken>,
-    begun: u64,
+    last_stream_id: u64,
     /// What other regions are asked; those without a living edge have none.
-    asked: BTreeMap<RegionId, Subscription>,
+    subscriptions: BTreeMap<RegionId, Subscription>,
     /// There is something to ask them.
     work: BTreeMap<RegionId, Arc<Notify>>,
 }
@@ -60,8 +60,8 @@ impl HubService {
         let service = Arc::new(Self { node, world, mesh: mesh.clone(), state });
         for region in others {
             let work = service.lock().work[&region].clone();
-            let asks = Arc::new(Elsewhere { region, service: service.clone() });
-            tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, asks, work));
+            let client = Arc::new(RemoteRegion { region, service: service.clone() });
+            tasks.spawn_until_stop("presence", link::run(mesh.clone(), region, client, work));
         }
         tasks.spawn_until_stop("presence", service.clone().settle());
         service
@@ -88,7 +88,7 @@ impl HubService {
         let region = self.node.region;
         let mut members = self.mesh.membership();
         loop {
-            let hub = place::hub_of(&self.mesh, &members.borrow_and_update(), region);
+            let hub = placement::hub_of(&self.mesh, &members.borrow_and_update(), region);
             if hub.as_ref() == Some(&self.node) {
                 let replaced = link::replaced(&self.mesh, members.clone(), region, &self.node);
                 let serving = async {
@@ -101,7 +101,9 @@ impl HubService {
                     () = serving => {}
                 }
                 self.change(|state| state.hub.settle(false));
-            } else if let Ok(Err(_)) = tokio::time::timeout(link::LOOK, members.changed()).await {
+            } else if let Ok(Err(_)) =
+                tokio::time::timeout(link::RECHECK_INTERVAL, members.changed()).await
+            {
                 return;
             }
         }
@@ -121,35 +123,41 @@ impl HubService {
             if let Some(before) = state.latest.insert(peer.clone(), replaced.clone()) {
                 before.cancel();
             }
-            state.begun += 1;
-            let stream = StreamId(state.begun);
+            state.last_stream_id += 1;
+            let stream = StreamId(state.last_stream_id);
             state.hub.begin(stream, peer.clone(), peer.region == self.node.region);
             state.streams.insert(stream, writer.clone());
             stream
         };
-        let is_near = peer.region == self.node.region;
-        let pace = if is_near { SPREAD_PACE } else { link::PACE };
+        let is_local = peer.region == self.node.region;
+        let interval = if is_local { LOCAL_SEND_INTERVAL } else { link::SEND_INTERVAL };
         let (sender, receiver) = channel.split();
         tokio::select! {
-            () = self.write(stream, &writer, sender, pace) => {}
+            () = self.write(stream, &writer, sender, interval) => {}
             () = self.read(stream, &peer, receiver) => {}
             () = replaced.cancelled() => {}
         }
         self.change(|state| {
             state.streams.remove(&stream);
             for user in state.hub.end(stream) {
-                state.ask_no_more(&user);
+                state.unsubscribe(&user);
             }
         });
         let mut members = self.mesh.membership();
         let died = members.wait_for(|members| !members.is_alive(&peer));
-        let _ = tokio::time::timeout(RETURN, died).await;
-        if !keeps_ghosts() {
+        let _ = tokio::time::timeout(RECONNECT_GRACE, died).await;
+        if !keeps_stale_presence() {
             self.change(|state| state.hub.forget(stream));
         }
     }
 
-    async fn write(&self, stream: StreamId, writer: &Notify, mut sender: Sender, pace: Duration) {
+    async fn write(
+        &self,
+        stream: StreamId,
+        writer: &Notify,
+        mut sender: Sender,
+        interval: Duration,
+    ) {
         loop {
             let news = self.lock().hub.news(stream, PRESENCE_USERS_PER_FRAME);
             if news == News::default() {
@@ -161,7 +169,7 @@ impl HubService {
             if sender.send(frame.to_bytes()).await.is_err() {
                 return;
             }
-            tokio::time::sleep(pace).await;
+            tokio::time::sleep(interval).await;
         }
     }
 
@@ -178,13 +186,13 @@ impl HubService {
     }
 
     fn take(&self, stream: StreamId, peer: &NodeId, frame: ToPresenceHub) {
-        let may_know = |tenant: &TenantId| place::may_know(&self.world, peer.region, tenant);
-        let is_near = peer.region == self.node.region;
+        let may_know = |tenant: &TenantId| placement::may_know(&self.world, peer.region, tenant);
+        let is_local = peer.region == self.node.region;
         self.change(|state| match frame {
             ToPresenceHub::Tell { users, is_all, privacy } => {
                 // Before it is told that they are there.
                 for (at, privacy) in privacy {
-                    let told = users.get(at as usize).filter(|_| is_near);
+                    let told = users.get(at as usize).filter(|_| is_local);
                     if let Some((user, _)) = told.filter(|(user, _)| may_know(&user.0)) {
                         state.hub.allow(user, privacy);
                     }
@@ -192,7 +200,7 @@ impl HubService {
                 for (user, presence) in users.into_iter().filter(|(user, _)| may_know(&user.0)) {
                     state.hub.tell(stream, user, presence);
                 }
-                if is_all && !keeps_ghosts() {
+                if is_all && !keeps_stale_presence() {
                     state.hub.told_all(stream);
                 }
             }
@@ -207,7 +215,7 @@ impl HubService {
             ToPresenceHub::Unwatch { users } => {
                 for number in users {
                     if let Some(user) = state.hub.unwatch(stream, number) {
-                        state.ask_no_more(&user);
+                        state.unsubscribe(&user);
                     }
                 }
             }
@@ -229,75 +237,81 @@ impl State {
         number: u32,
         user: conversation::presence::TenantUser,
     ) {
-        let regions: Vec<RegionId> =
-            self.asked.keys().copied().filter(|at| place::may_know(world, *at, &user.0)).collect();
+        let regions: Vec<RegionId> = self
+            .subscriptions
+            .keys()
+            .copied()
+            .filter(|at| placement::may_know(world, *at, &user.0))
+            .collect();
         if self.hub.watch(stream, number, user.clone(), regions.iter().copied()) {
             for region in regions {
-                self.ask(region, &user);
+                self.subscribe(region, &user);
             }
         }
     }
 
-    fn ask(&mut self, region: RegionId, user: &conversation::presence::TenantUser) {
-        if let Some(asked) = self.asked.get_mut(&region) {
-            asked.watch(user.clone());
+    fn subscribe(&mut self, region: RegionId, user: &conversation::presence::TenantUser) {
+        if let Some(subscription) = self.subscriptions.get_mut(&region) {
+            subscription.watch(user.clone());
             self.work[&region].notify_one();
         }
     }
 
     /// No edge of this region watches the user any more.
-    fn ask_no_more(&mut self, user: &conversation::presence::TenantUser) {
-        for (region, asked) in &mut self.asked {
-            asked.unwatch(user);
+    fn unsubscribe(&mut self, user: &conversation::presence::TenantUser) {
+        for (region, subscription) in &mut self.subscriptions {
+            subscription.unwatch(user);
             self.work[region].notify_one();
         }
     }
 }
 
 /// Asks the hub of another region.
-struct Elsewhere {
+struct RemoteRegion {
     region: RegionId,
     service: Arc<HubService>,
 }
 
-impl link::Asks for Elsewhere {
-    fn found(&self, is_there: bool) {
+impl link::HubClient for RemoteRegion {
+    fn on_hub_lookup(&self, has_hub: bool) {
         let Self { region, service } = self;
         service.change(|state| {
-            if !is_there {
-                state.asked.remove(region);
+            if !has_hub {
+                state.subscriptions.remove(region);
                 state.hub.region_down(*region);
-            } else if !state.asked.contains_key(region) {
-                state.asked.insert(*region, Subscription::default());
-                let may_know = |tenant: &TenantId| place::may_know(&service.world, *region, tenant);
+            } else if !state.subscriptions.contains_key(region) {
+                state.subscriptions.insert(*region, Subscription::default());
+                let may_know =
+                    |tenant: &TenantId| placement::may_know(&service.world, *region, tenant);
                 for user in state.hub.region_up(*region, may_know) {
-                    state.ask(*region, &user);
+                    state.subscribe(*region, &user);
                 }
             }
         });
     }
 
     fn begin_stream(&self) {
-        if let Some(asked) = self.service.lock().asked.get_mut(&self.region) {
-            asked.begin_stream();
+        if let Some(subscription) = self.service.lock().subscriptions.get_mut(&self.region) {
+            subscription.begin_stream();
         }
     }
 
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>> {
-        let frame = self.service.lock().asked.get_mut(&self.region).and_then(Subscription::frame);
+        let frame =
+            self.service.lock().subscriptions.get_mut(&self.region).and_then(Subscription::frame);
         frame.map(|frame| vec![frame]).ok_or(None)
     }
 
-    fn heard(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
+    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>) {
         self.service.change(|state| {
-            let Some(asked) = state.asked.get(&self.region) else { return };
+            let Some(subscription) = state.subscriptions.get(&self.region) else { return };
             for (number, privacy) in privacy {
-                if let Some(user) = asked.user(number) {
+                if let Some(user) = subscription.user(number) {
                     state.hub.allow(user, privacy);
                 }
             }
             for (number, presence) in users {
-                if let Some(user) = asked.user(number) {
+                if let Some(user) = subscription.user(number) {
                     state.hub.hear(self.region, user, presence);
                 }
             }
@@ -306,7 +320,7 @@ impl link::Asks for Elsewhere {
 }
 
 /// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
-fn keeps_ghosts() -> bool {
+fn keeps_stale_presence() -> bool {
     fail::fail_point!("ghosts-stay", |_| true);
     false
 }

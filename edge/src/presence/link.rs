@@ -12,18 +12,18 @@ use wire::presence::{Presence, Privacy};
 use wire::stream::{FromPresenceHub, Purpose, ToPresenceHub};
 use wire::{NodeId, RegionId};
 
-use super::place;
+use super::placement;
 
 /// Between two packets on a stream; what changes meanwhile goes in one.
-pub(super) const PACE: Duration = Duration::from_millis(50);
+pub(super) const SEND_INTERVAL: Duration = Duration::from_millis(50);
 /// How often it is looked who is the hub.
-pub(super) const LOOK: Duration = Duration::from_secs(1);
+pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
 /// What is said to a hub, and what becomes of its answers.
-pub(super) trait Asks: Send + Sync + 'static {
+pub(super) trait HubClient: Send + Sync + 'static {
     /// The region has a hub now, or has none.
-    fn found(&self, _is_there: bool) {}
+    fn on_hub_lookup(&self, _is_there: bool) {}
 
     /// A new stream: the hub knows nothing.
     fn begin_stream(&self);
@@ -33,31 +33,36 @@ pub(super) trait Asks: Send + Sync + 'static {
 
     /// The hub says how users are and what they let others see, by the numbers under which it was
     /// asked.
-    fn heard(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>);
+    fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>);
 }
 
 /// Runs for ever.
-pub(super) async fn run(mesh: Mesh, region: RegionId, asks: Arc<impl Asks>, work: Arc<Notify>) {
+pub(super) async fn run(
+    mesh: Mesh,
+    region: RegionId,
+    client: Arc<impl HubClient>,
+    work: Arc<Notify>,
+) {
     let mut members = mesh.membership();
     let mut backoff = BACKOFF;
     loop {
-        let found = place::hub_of(&mesh, &members.borrow_and_update(), region);
+        let found = placement::hub_of(&mesh, &members.borrow_and_update(), region);
         let Some(hub) = found else {
-            asks.found(false);
+            client.on_hub_lookup(false);
             // Also looked at without a change: what a node can do is known when its link is up.
-            if let Ok(Err(_)) = tokio::time::timeout(LOOK, members.changed()).await {
+            if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, members.changed()).await {
                 return;
             }
             continue;
         };
-        asks.found(true);
+        client.on_hub_lookup(true);
         let serving = async {
             let Ok(channel) = mesh.open(&hub, Purpose::Presence).await else { return };
-            asks.begin_stream();
+            client.begin_stream();
             let (sender, receiver) = channel.split();
             tokio::select! {
-                () = write(&*asks, &work, sender) => {}
-                () = read(&*asks, receiver, &mut backoff) => {}
+                () = write(&*client, &work, sender) => {}
+                () = read(&*client, receiver, &mut backoff) => {}
             }
             tracing::debug!(%hub, "stream to the presence hub broke, opening another");
         };
@@ -75,21 +80,21 @@ pub(super) async fn replaced(
     region: RegionId,
     hub: &NodeId,
 ) {
-    while place::hub_of(mesh, &members.borrow_and_update(), region).as_ref() == Some(hub) {
-        if let Ok(Err(_)) = tokio::time::timeout(LOOK, members.changed()).await {
+    while placement::hub_of(mesh, &members.borrow_and_update(), region).as_ref() == Some(hub) {
+        if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, members.changed()).await {
             return std::future::pending().await;
         }
     }
 }
 
-async fn write(asks: &impl Asks, work: &Notify, mut sender: Sender) {
+async fn write(client: &impl HubClient, work: &Notify, mut sender: Sender) {
     loop {
-        match asks.frames() {
+        match client.frames() {
             Ok(frames) => {
                 if sender.send_all(frames.iter().map(ToPresenceHub::to_bytes)).await.is_err() {
                     return;
                 }
-                tokio::time::sleep(PACE).await;
+                tokio::time::sleep(SEND_INTERVAL).await;
             }
             Err(Some(due)) => {
                 let _ = tokio::time::timeout(due, work.notified()).await;
@@ -99,11 +104,11 @@ async fn write(asks: &impl Asks, work: &Notify, mut sender: Sender) {
     }
 }
 
-async fn read(asks: &impl Asks, mut receiver: Receiver, backoff: &mut Backoff) {
+async fn read(client: &impl HubClient, mut receiver: Receiver, backoff: &mut Backoff) {
     while let Ok(Some(bytes)) = receiver.recv().await {
         backoff.reset();
         match FromPresenceHub::from_bytes(&bytes) {
-            Ok(FromPresenceHub::Changed { users, privacy }) => asks.heard(users, privacy),
+            Ok(FromPresenceHub::Changed { users, privacy }) => client.on_changed(users, privacy),
             Ok(FromPresenceHub::Unsupported { kind }) => {
                 tracing::warn!(kind, "the presence hub does not know a kind of frame");
             }

@@ -10,11 +10,11 @@ use tasks::clock::unix_ms;
 use wire::presence::DevicePresence;
 use wire::{TenantId, UserId};
 
-use super::{Presences, State, name_of};
-use crate::session::state::Session;
+use super::{Presences, State, user_key};
+use crate::client::Session;
 
 /// Nothing rests outside of its zone: an edge there bridges a change of network, and no more.
-const KEPT_IN_TRANSIT_MS: u64 = 120_000;
+const OUT_OF_ZONE_RETENTION_MS: u64 = 120_000;
 
 /// What a client has said while the edge of its old session was asked. It is newer than the answer.
 #[derive(Default)]
@@ -27,20 +27,20 @@ impl State {
     pub(super) fn device(&self, user: &TenantUser, session: u64) -> Option<DevicePresence> {
         let mut state = self.devices.state(user, session)?;
         // The device has not chosen to be held.
-        if self.resuming.get(&session).is_some_and(|said| !said.has_set_state) {
+        if self.resuming.get(&session).is_some_and(|resuming| !resuming.has_set_state) {
             state = DevicePresence::default().state;
         }
-        let watches = self.audience.asked_by(session).into_iter().cloned().collect();
+        let watches = self.watchers.requested_by(session).into_iter().cloned().collect();
         Some(DevicePresence { state, watches })
     }
 }
 
 impl Presences {
     /// How long this edge remembers an ended session of a tenant.
-    pub(super) fn kept_ms(&self, tenant: &TenantId) -> u64 {
+    pub(super) fn retention_ms(&self, tenant: &TenantId) -> u64 {
         let zone = self.world.zone_of(tenant);
         let is_inside = zone.is_some_and(|zone| zone.regions.contains(&self.region));
-        if is_inside { RESUME_TTL_S * 1_000 } else { KEPT_IN_TRANSIT_MS }
+        if is_inside { RESUME_TTL_S * 1_000 } else { OUT_OF_ZONE_RETENTION_MS }
     }
 
     /// What the device of one of this edge's tickets had set, whether its session is open or not.
@@ -55,29 +55,29 @@ impl Presences {
     pub(crate) fn begin_resume(&self, session: &Session) {
         let mut state = self.lock();
         state.resuming.insert(session.number, Resuming::default());
-        state.devices.hold(&name_of(&session.actor), session.number, self.now_ms());
+        state.devices.hold(&user_key(&session.actor), session.number, self.now_ms());
     }
 
     /// The session goes on as this device.
     pub(crate) fn end_resume(&self, session: &Arc<Session>, mut device: DevicePresence) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
-        let user = name_of(&session.actor);
-        let Some(said) = state.resuming.remove(&session.number) else {
+        let user = user_key(&session.actor);
+        let Some(resuming) = state.resuming.remove(&session.number) else {
             // The session has ended meanwhile. The next one shows its ticket.
-            let expires_ms = now_ms + self.kept_ms(&session.actor.tenant);
+            let expires_ms = now_ms + self.retention_ms(&session.actor.tenant);
             return state.ended.keep(user, session.ticket, device, expires_ms);
         };
-        if !said.has_set_state {
+        if !resuming.has_set_state {
             // Perhaps nothing is known of the device: it has as long as a new one to say its state.
             let due_ms = now_ms + if device == DevicePresence::default() { COME_MS } else { 0 };
             state.devices.set(&user, session.number, device.state, (due_ms, unix_ms()));
         }
-        let watched = state.audience.asked_by(session.number);
-        device.watches.retain(|user| !watched.contains(user) && !said.unwatched.contains(user));
+        let watched = state.watchers.requested_by(session.number);
+        device.watches.retain(|user| !watched.contains(user) && !resuming.unwatched.contains(user));
         // When both together are too many, the newer watches stay alone.
-        let ask = state.audience.watch(session, device.watches, now_ms).unwrap_or_default();
-        ask.into_iter().for_each(|user| state.asked.watch(user));
+        let new_users = state.watchers.watch(session, device.watches, now_ms).unwrap_or_default();
+        new_users.into_iter().for_each(|user| state.subscription.watch(user));
         self.work.notify_one();
     }
 }

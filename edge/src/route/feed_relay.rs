@@ -16,21 +16,20 @@ use wire::NodeId;
 use wire::stream::{FromOwner, Purpose, ToOwner};
 
 use super::Route;
+use super::feed::{Feed, RelayWatches, Watches as _};
 use super::link::{self, FRAMES_PER_FLUSH, Link};
-use crate::delivery::Interest;
-use crate::delivery::effects::Effects;
 
 /// Between two streams. Meanwhile the owner sends everything itself.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
 /// Runs for as long as the stream to this owner does.
-pub(super) async fn run(
-    route: &Arc<Route>,
-    link: &Link,
+pub(super) async fn run<F: Feed>(
+    route: &Arc<Route<F>>,
+    link: &Link<F>,
     owner: &NodeId,
     mut views: watch::Receiver<Arc<OwnerView>>,
 ) {
-    let find = |view: &OwnerView| view.feed_relay(&link.shard, owner, route.mesh.node());
+    let find = |view: &OwnerView| view.feed_relay(&link.shard, owner, route.env.mesh.node());
     let mut backoff = BACKOFF;
     loop {
         let relay = find(&views.borrow_and_update());
@@ -48,7 +47,7 @@ pub(super) async fn run(
             _ = views.wait_for(is_replaced) => {}
         }
         tracing::debug!(shard = %link.shard, %relay, "no feed relay, asking the shard owner");
-        link.interest(Interest::end_relay);
+        link.interest(F::Watches::end_relay);
         if served.into_inner() {
             backoff.reset();
         }
@@ -56,19 +55,19 @@ pub(super) async fn run(
     }
 }
 
-async fn serve(
-    route: &Arc<Route>,
-    link: &Link,
+async fn serve<F: Feed>(
+    route: &Arc<Route<F>>,
+    link: &Link<F>,
     owner: &NodeId,
     relay: &NodeId,
     served: &AtomicBool,
 ) {
-    link.interest(Interest::begin_relay);
+    link.interest(F::Watches::begin_relay);
     while !link.interest(|interest| interest.has_frames_to_relay()) {
         link.relay_work.notified().await;
     }
     let purpose = Purpose::Feed { shard: link.shard, owner: owner.clone() };
-    let Ok(channel) = route.mesh.open(relay, purpose).await else { return };
+    let Ok(channel) = route.env.mesh.open(relay, purpose).await else { return };
     let (sender, receiver) = channel.split();
     tokio::select! {
         () = write(link, sender) => {}
@@ -76,7 +75,7 @@ async fn serve(
     }
 }
 
-async fn write(link: &Link, mut sender: Sender) {
+async fn write<F: Feed>(link: &Link<F>, mut sender: Sender) {
     loop {
         let frames = link.interest(|interest| interest.frames_to_relay(FRAMES_PER_FLUSH));
         if frames.is_empty() {
@@ -89,7 +88,13 @@ async fn write(link: &Link, mut sender: Sender) {
     }
 }
 
-fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects: &mut Effects) {
+fn handle<F: Feed>(
+    route: &Arc<Route<F>>,
+    feed: &F,
+    link: &Link<F>,
+    frame: FromOwner,
+    effects: &mut F::Effects,
+) {
     match frame {
         FromOwner::Reply { rid, result } => {
             link.interest(|interest| interest.relay_answered(rid, result));
@@ -103,6 +108,6 @@ fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects: &mut Effec
         | FromOwner::Lagged { .. }
         | FromOwner::End(_)
         | FromOwner::Unsupported { .. }
-        | FromOwner::Unknown(_) => link::handle(route, link, frame, effects),
+        | FromOwner::Unknown(_) => link::handle(route, feed, link, frame, effects),
     }
 }

@@ -26,21 +26,21 @@ impl Homes {
     }
 
     /// Takes what was heard, if it is news and can be.
-    pub(super) fn learn(&self, world: &World, conversation: ConversationId, heard: Home) -> bool {
-        let (born, to) = (conversation.shard, heard.shard);
-        let can_be =
-            (born.zone, born.durability) == (to.zone, to.durability) && world.has_shard(&to);
+    pub(super) fn learn(&self, world: &World, conversation: ConversationId, home: Home) -> bool {
+        let (origin, to) = (conversation.shard, home.shard);
+        let is_valid =
+            (origin.zone, origin.durability) == (to.zone, to.durability) && world.has_shard(&to);
         let known = self.read().get(&conversation).copied();
-        let known = known.unwrap_or(Home { generation: 0, shard: born });
-        let news = can_be && supersedes(heard, Some(known));
-        if news {
-            self.write().insert(conversation, heard);
+        let known = known.unwrap_or(Home { generation: 0, shard: origin });
+        let is_newer = is_valid && supersedes(home, Some(known));
+        if is_newer {
+            self.write().insert(conversation, home);
         }
-        news
+        is_newer
     }
 
     /// Forgets, when there are many, those that are not wanted.
-    pub(super) fn tidy(&self, is_wanted: impl Fn(&ConversationId, &ShardId) -> bool) {
+    pub(super) fn evict_expired(&self, is_wanted: impl Fn(&ConversationId, &ShardId) -> bool) {
         self.write().retain(|conversation, placement| is_wanted(conversation, &placement.shard));
     }
 

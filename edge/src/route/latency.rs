@@ -24,13 +24,13 @@ impl Latency {
     /// Measures a message until its acknowledgement, across takeovers.
     pub(super) fn until_ack<F: FnOnce(Result<Answer, Refusal>)>(
         &self,
-        asked: Instant,
+        started: Instant,
         to: F,
     ) -> impl FnOnce(Result<Answer, Refusal>) + use<F> {
         let ack = self.ack.clone();
         move |result| {
             if result.is_ok() {
-                ack.record(asked.elapsed());
+                ack.record(started.elapsed());
             }
             to(result);
         }

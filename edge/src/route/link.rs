@@ -22,30 +22,29 @@ use wire::stream::{FromOwner, StreamEnd, ToOwner};
 use wire::version::{self, Feature};
 use wire::{NodeId, RegionId, ShardId};
 
+use super::feed::{Feed, RelayWatches as _, Watches};
 use super::latency::Latency;
 use super::requests::Requests;
+use super::signals::Outgoing;
 use super::{LinkStatus, Route, feed_relay, replicas, unavailable};
-use crate::delivery::Interest;
-use crate::delivery::effects::Effects;
-use crate::signals::Outgoing;
 
 /// Frames handed to the transport at once.
 pub(super) const FRAMES_PER_FLUSH: usize = 256;
 /// Frames taken from the transport before their effects are applied.
-const FRAMES_PER_TURN: usize = 64;
+const FRAMES_PER_BATCH: usize = 64;
 /// Between failed attempts. A takeover is short, so is the longest pause.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
 /// A hint is followed at once so many times in a row, then with a pause.
-const HINTS_IN_A_ROW: u32 = 3;
+const REDIRECTS_MAX: u32 = 3;
 /// How often deadlines are looked at.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 
 /// The state of a link, shared between its task and those who use it.
-pub(crate) struct Link {
+pub(crate) struct Link<F: Feed> {
     pub(super) shard: ShardId,
     pub(super) latency: Latency,
     requests: Mutex<Requests>,
-    interest: Mutex<Interest>,
+    interest: Mutex<F::Watches>,
     signals: Mutex<Outgoing>,
     owner: Mutex<Option<NodeId>>,
     /// It has answered on this stream, so it is not a core that only knows the owner.
@@ -56,7 +55,7 @@ pub(crate) struct Link {
     pub(super) relay_work: Notify,
 }
 
-impl Link {
+impl<F: Feed> Link<F> {
     pub(crate) fn new(shard: ShardId, home: String, requests_max: usize) -> Self {
         Self {
             shard,
@@ -93,7 +92,7 @@ impl Link {
     }
 
     /// Works on the interest, then has sent what the owner must be told.
-    pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut Interest) -> T) -> T {
+    pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
         let mut interest = self.interest.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(&mut interest);
         let (to_owner, to_relay) = (interest.has_frames(), interest.has_frames_to_relay());
@@ -157,17 +156,17 @@ impl Link {
 }
 
 /// How a stream came to its end.
-pub(super) enum Ended {
+pub(super) enum StreamOutcome {
     /// Its owner ended it.
-    By(StreamEnd),
+    EndedByOwner(StreamEnd),
     /// It broke, or its owner is said to be dead.
     Broken,
 }
 
 /// Runs for ever.
-pub(super) async fn run(
-    route: Arc<Route>,
-    link: Arc<Link>,
+pub(super) async fn run<F: Feed>(
+    route: Arc<Route<F>>,
+    link: Arc<Link<F>>,
     mesh: Mesh,
     mut placement: watch::Receiver<Arc<OwnerView>>,
 ) {
@@ -190,9 +189,10 @@ pub(super) async fn run(
                     backoff.reset();
                     hints = 0;
                 }
-                if let Ended::By(StreamEnd::NotOwner { owner: Some(other) }) = ended
+                if let StreamOutcome::EndedByOwner(StreamEnd::NotOwner { owner: Some(other) }) =
+                    ended
                     && other != owner
-                    && hints < HINTS_IN_A_ROW
+                    && hints < REDIRECTS_MAX
                 {
                     hints += 1;
                     hint = Some(other);
@@ -210,32 +210,32 @@ pub(super) async fn run(
 }
 
 /// Serves one stream to its end. The second value: whether the owner has said anything before that.
-async fn serve(
-    route: &Arc<Route>,
-    link: &Link,
+async fn serve<F: Feed>(
+    route: &Arc<Route<F>>,
+    link: &Link<F>,
     (sender, receiver): (Sender, Receiver),
     owner: &NodeId,
     placement: watch::Receiver<Arc<OwnerView>>,
-) -> (Ended, bool) {
+) -> (StreamOutcome, bool) {
     link.requests().begin_stream();
-    link.interest(Interest::begin_stream);
+    link.interest(F::Watches::begin_stream);
     link.signals().begin_stream();
     let ended = tokio::select! {
-        () = write(route, link, sender) => Ended::Broken,
+        () = write(route, link, sender) => StreamOutcome::Broken,
         ended = read(route, link, receiver, &link.has_answered, handle) => ended,
-        () = feed_relay::run(route, link, owner, placement.clone()) => Ended::Broken,
+        () = feed_relay::run(route, link, owner, placement.clone()) => StreamOutcome::Broken,
         // Only a guess: if the owner lives, it says so when it is asked again.
-        () = connect::died(placement, owner) => Ended::Broken,
-        () = expire(link) => Ended::Broken,
+        () = connect::died(placement, owner) => StreamOutcome::Broken,
+        () = expire(link) => StreamOutcome::Broken,
     };
-    if let Ended::Broken = ended {
+    if let StreamOutcome::Broken = ended {
         tracing::debug!(shard = %link.shard, %owner, "stream to the shard owner broke, opening another");
     }
     (ended, link.has_answered.load(Relaxed))
 }
 
 /// Writes what waits, several frames at once, until the stream breaks.
-async fn write(route: &Route, link: &Link, mut sender: Sender) {
+async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
     loop {
         let ((requests, refused), more) = {
             let mut requests = link.requests();
@@ -247,10 +247,10 @@ async fn write(route: &Route, link: &Link, mut sender: Sender) {
         }
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));
-        let knows = sender.lacks(Some(Feature::Signals)).is_none();
-        let with_receipts = !route.outboxes.shedding.sheds(Work::Receipts);
+        let is_supported = sender.lacks(Some(Feature::Signals)).is_none();
+        let with_receipts = !route.shedding.sheds(Work::Receipts);
         let signals = link.signals().take(Instant::now(), with_receipts);
-        let signals: Vec<ToOwner> = signals.filter(|_| knows).collect();
+        let signals: Vec<ToOwner> = signals.filter(|_| is_supported).collect();
         if requests.is_empty() && watches.is_empty() && signals.is_empty() && !more {
             link.work.notified().await;
             // Requests of the same moment leave in one packet.
@@ -269,54 +269,63 @@ async fn write(route: &Route, link: &Link, mut sender: Sender) {
     }
 }
 
+type Handler<F> = fn(&Arc<Route<F>>, &F, &Link<F>, FromOwner, &mut <F as Feed>::Effects);
+
 /// Handles what comes, until the stream ends. `served`: something came.
-pub(super) async fn read(
-    route: &Arc<Route>,
-    link: &Link,
+pub(super) async fn read<F: Feed>(
+    route: &Arc<Route<F>>,
+    link: &Link<F>,
     mut receiver: Receiver,
     served: &AtomicBool,
-    handle: fn(&Arc<Route>, &Link, FromOwner, &mut Effects),
-) -> Ended {
+    handle: Handler<F>,
+) -> StreamOutcome {
+    let Some(feed) = &route.feed.upgrade() else { return StreamOutcome::Broken };
     loop {
-        let Ok(Some(bytes)) = receiver.recv().await else { return Ended::Broken };
-        let mut effects = Effects::new(route.limits.outbox());
+        let Ok(Some(bytes)) = receiver.recv().await else { return StreamOutcome::Broken };
+        let mut effects = feed.effects();
         let mut next = Some(bytes);
-        let mut left = FRAMES_PER_TURN;
+        let mut left = FRAMES_PER_BATCH;
         let mut ended = None;
         while let Some(bytes) = next {
             match FromOwner::from_bytes(&bytes) {
-                Ok(FromOwner::End(end)) => ended = Some(Ended::By(end)),
+                Ok(FromOwner::End(end)) => ended = Some(StreamOutcome::EndedByOwner(end)),
                 Ok(frame) => {
                     served.store(true, Relaxed);
-                    handle(route, link, frame, &mut effects);
+                    handle(route, feed, link, frame, &mut effects);
                 }
                 Err(error) => {
                     tracing::warn!(%error, shard = %link.shard, "malformed frame from the shard owner, opening a new stream");
-                    ended = Some(Ended::Broken);
+                    ended = Some(StreamOutcome::Broken);
                 }
             }
             left -= 1;
             next = if left > 0 && ended.is_none() { receiver.try_recv() } else { None };
         }
         // Whatever ended the stream: a session that was paused needs its backfill.
-        route.apply(effects);
+        feed.apply(effects);
         if let Some(ended) = ended {
             return ended;
         }
     }
 }
 
-pub(super) fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects: &mut Effects) {
+pub(super) fn handle<F: Feed>(
+    route: &Arc<Route<F>>,
+    feed: &F,
+    link: &Link<F>,
+    frame: FromOwner,
+    effects: &mut F::Effects,
+) {
     match frame {
         FromOwner::Reply { rid, result } if rid % 2 == 0 => link.answered(rid, result),
         FromOwner::Reply { rid, result } => {
-            link.interest(|interest| interest.watching(rid, result, effects))
+            link.interest(|interest| F::watch_answered(interest, rid, result, effects))
         }
         FromOwner::Feed { deliveries } => {
-            link.latency.arrived(&deliveries, route.mesh.wall_clock().unix_ms());
+            link.latency.arrived(&deliveries, route.env.mesh.wall_clock().unix_ms());
             link.interest(|interest| {
                 for delivery in deliveries {
-                    interest.delivered(delivery, &route.encoder, effects);
+                    feed.deliver(interest, delivery, effects);
                 }
             });
         }
@@ -324,7 +333,7 @@ pub(super) fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects:
             route.moved(link, rid, conversation, placement)
         }
         FromOwner::Signal(signalled) => {
-            link.interest(|interest| interest.signal(signalled, effects))
+            link.interest(|interest| F::signal(interest, signalled, effects))
         }
         FromOwner::Lagged { conversation } => {
             link.interest(|interest| interest.lagged(&conversation))
@@ -340,7 +349,7 @@ pub(super) fn handle(route: &Arc<Route>, link: &Link, frame: FromOwner, effects:
     }
 }
 
-async fn expire(link: &Link) {
+async fn expire<F: Feed>(link: &Link<F>) {
     loop {
         tokio::time::sleep(EXPIRE_INTERVAL).await;
         link.expire();
@@ -356,6 +365,8 @@ mod tests {
     use wire::{Durability, RegionId, ZoneId};
 
     use super::*;
+    use crate::delivery::Interest;
+    use crate::delivery::dispatcher::Dispatcher;
 
     /// What the simulator found: the last watcher had left while the owner was away, and the task
     /// of the link never slept again.
@@ -367,7 +378,7 @@ mod tests {
             durability: Durability::MultiRegion,
             n: 0,
         };
-        let link = Link::new(shard, "eu-west".into(), 8);
+        let link = Link::<Dispatcher>::new(shard, "eu-west".into(), 8);
         *link.interest.lock().unwrap() = Interest::to_unwatch(shard);
         assert!(!link.is_needed());
         assert_eq!(link.status().watched, 0);

@@ -1,125 +1,37 @@
-//! Reads what a session may see in the nearest region that holds it, and not at its home: every
-//! region of a zone has the rows of its conversations.
-//!
-//! The owner alone says who is a member. So a replica is asked only for users whose sessions get the
-//! conversation now, and only for what these have seen of it: a page never shows less than that, and
-//! nothing that came after it. Whatever a replica cannot answer, the home is asked.
+//! Selects and queries a read replica of a shard.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use topology::placement::{self, Live};
-use wire::command::{Actor, Answer, InboxLine, Query, Refusal};
+use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::version::Feature;
 use wire::{ConversationId, Durability, NodeId};
 
 use super::Route;
+use super::feed::Feed;
 
-/// A replica that takes longer is not waited for.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
-/// A home that answers with an old state is asked so often. An idle owner reads its fence every second.
-const STALE_TRIES: usize = 12;
-const STALE_PAUSE: Duration = Duration::from_millis(250);
-
-impl Route {
-    /// A question of a user that any region with the rows can answer, and its answer, no older than
-    /// `at_least_ver` and than what the user's sessions here have seen.
-    pub(crate) async fn read(
-        self: &Arc<Self>,
-        conversation: ConversationId,
-        actor: Actor,
-        query: Query,
-        at_least_ver: u64,
-    ) -> Result<Answer, Refusal> {
-        if let Some(answer) = self.read_near(conversation, &actor, &query, at_least_ver).await {
-            count("replica");
-            return Ok(answer);
-        }
-        count("home");
-        self.read_at_home(conversation, actor, query).await
-    }
-
-    /// An owner that was replaced answers reads until it sees its fence. Its answer is known by a
-    /// `ver` below what this edge has shown. With `region` durability that may also be a true loss.
-    async fn read_at_home(
-        self: &Arc<Self>,
-        conversation: ConversationId,
-        actor: Actor,
-        query: Query,
-    ) -> Result<Answer, Refusal> {
-        let known = match conversation.shard.durability {
-            Durability::MultiRegion => self.interest(&conversation, |it| it.shown(&conversation)),
-            Durability::Region => 0,
-        };
-        for _ in 0..STALE_TRIES {
-            let answer = self.query(conversation, Some(actor.clone()), query.clone()).await?;
-            if shown_ver(&answer).is_none_or(|ver| ver >= known) {
-                return Ok(answer);
-            }
-            tokio::time::sleep(STALE_PAUSE).await;
-        }
-        Err(super::unavailable())
-    }
-
-    /// As [`Route::read`], a page of the user's inbox. It shows heads of other shards, which must be
-    /// as new as what the user's sessions here have seen.
-    pub(crate) async fn read_inbox(
-        self: &Arc<Self>,
-        own: ConversationId,
-        actor: Actor,
-        query: Query,
-    ) -> Result<Answer, Refusal> {
-        if let Some(Answer::Recent { lines, next }) = self.read_near(own, &actor, &query, 0).await {
-            let is_new = |line: &InboxLine| {
-                let id = &line.conversation;
-                let seen = self.interest(id, |interest| interest.seen_by(id, &actor));
-                seen.is_some_and(|seen| line.head_seq >= seen.seq)
-            };
-            if lines.iter().all(is_new) {
-                count("replica");
-                return Ok(Answer::Recent { lines, next });
-            }
-        }
-        count("home");
-        self.query(own, Some(actor), query).await
-    }
-
-    /// None: the home is to be asked.
-    async fn read_near(
-        self: &Arc<Self>,
-        conversation: ConversationId,
-        reader: &Actor,
-        query: &Query,
-        at_least_ver: u64,
-    ) -> Option<Answer> {
-        let as_of = self.interest(&conversation, |it| it.seen_by(&conversation, reader))?;
-        let replica = self.replica_of(&conversation).filter(|_| at_least_ver <= as_of.ver)?;
-        let (reader, query) = (reader.clone(), query.clone());
-        let read = ToReplica::Read { rid: 1, reader, conversation, query, as_of };
-        tokio::time::timeout(ANSWER_TIMEOUT, self.ask_replica(&replica, read)).await.ok()?
-    }
-
+impl<F: Feed> Route<F> {
     /// The core to ask in the nearest region that holds the conversation, if that is not the region
     /// that serves it.
-    fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
+    pub(crate) fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
         let shard = self.homes.shard_of(conversation);
         // Which of its rows count, no single shard says.
         if shard.durability == Durability::Region && shard != conversation.shard {
             return None;
         }
-        let members = self.mesh.membership().borrow().clone();
-        let knows = |node: &&NodeId| !self.mesh.lacks(node, Feature::Replicas);
-        let live = Live::new(members.nodes.keys().filter(knows).cloned());
-        let regions = &self.world.zone(shard.zone)?.regions;
-        let nearest = self.world.nearest_first(self.mesh.node().region, regions);
+        let members = self.env.mesh.membership().borrow().clone();
+        let is_supported = |node: &&NodeId| !self.env.mesh.lacks(node, Feature::Replicas);
+        let live = Live::new(members.nodes.keys().filter(is_supported).cloned());
+        let regions = &self.env.world.zone(shard.zone)?.regions;
+        let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =
             nearest.into_iter().find_map(|region| placement::follower(&shard, region, &live))?;
         (self.link(&shard).acting_region() != Some(replica.region)).then_some(replica)
     }
 
-    async fn ask_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {
-        let channel = self.mesh.open(replica, Purpose::Replica).await.ok()?;
+    pub(crate) async fn query_replica(&self, replica: &NodeId, read: ToReplica) -> Option<Answer> {
+        let channel = self.env.mesh.open(replica, Purpose::Replica).await.ok()?;
         let (mut sender, mut receiver) = channel.split();
         sender.send(read.to_bytes()).await.ok()?;
         match FromOwner::from_bytes(&receiver.recv().await.ok()??) {
@@ -129,12 +41,8 @@ impl Route {
     }
 }
 
-fn count(from: &'static str) {
-    metrics::counter!("hearth_edge_reads_total", "from" => from).increment(1);
-}
-
 /// The last change that an answer of an owner shows.
-pub(super) fn shown_ver(answer: &Answer) -> Option<u64> {
+pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
     match answer {
         Answer::Ack(ack) => Some(ack.ver),
         Answer::View { view, .. } => Some(view.head_ver),

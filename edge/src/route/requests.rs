@@ -15,7 +15,7 @@ use wire::stream::ToOwner;
 use wire::version::Feature;
 use wire::{ConversationId, TenantId, UserId};
 
-use super::{Ask, Reply};
+use super::{OwnerRequest, Reply};
 
 /// Requests without an answer that the owner has.
 const WINDOW: usize = 1_024;
@@ -26,7 +26,7 @@ const WINDOW_BYTES: usize = 4 * 1024 * 1024;
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
 /// Who asks. None: the edge itself, as one user of one tenant.
-type Asker = Option<(TenantId, UserId)>;
+type Requester = Option<(TenantId, UserId)>;
 
 /// See the module.
 pub(super) struct Requests {
@@ -49,22 +49,23 @@ impl Requests {
     pub(super) fn push(
         &mut self,
         conversation: ConversationId,
-        ask: Ask,
+        request: OwnerRequest,
         to: Reply,
         deadline: Instant,
     ) -> Option<Reply> {
         if self.waiting.is_empty() && !self.window.is_full() {
-            let frame = |rid| ask.frame(rid, conversation);
+            let frame = |rid| request.frame(rid, conversation);
             return self.window.push(conversation, frame, to, Some(deadline)).err();
         }
-        let asker = ask.actor().map(asker);
-        let request = Request::new(conversation, &ask.frame(0, conversation), to, Some(deadline));
-        self.wait(asker, request)
+        let requester = request.actor().map(requester);
+        let request =
+            Request::new(conversation, &request.frame(0, conversation), to, Some(deadline));
+        self.wait(requester, request)
     }
 
-    fn wait(&mut self, asker: Asker, request: Request<Reply>) -> Option<Reply> {
+    fn wait(&mut self, requester: Requester, request: Request<Reply>) -> Option<Reply> {
         let bytes = request.frame().len();
-        self.waiting.push(asker.unzip(), request, bytes);
+        self.waiting.push(requester.unzip(), request, bytes);
         self.waiting.shed(|_| true).map(Request::into_taker)
     }
 
@@ -82,12 +83,12 @@ impl Requests {
         if self.waiting.is_empty() && !self.window.is_full() {
             return self.window.push_again(request).err();
         }
-        let asker = match ToOwner::from_bytes(request.frame()) {
-            Ok(ToOwner::Command { actor, .. }) => Some(asker(&actor)),
-            Ok(ToOwner::Query { actor, .. }) => actor.as_ref().map(asker),
+        let requester = match ToOwner::from_bytes(request.frame()) {
+            Ok(ToOwner::Command { actor, .. }) => Some(requester(&actor)),
+            Ok(ToOwner::Query { actor, .. }) => actor.as_ref().map(requester),
             Ok(_) | Err(_) => None,
         };
-        self.wait(asker, request)
+        self.wait(requester, request)
     }
 
     /// A new stream: everything that the last owner had is to be sent again.
@@ -98,7 +99,7 @@ impl Requests {
     /// The next frames to send, at most so many, and those for which the owner lacks a feature.
     pub(super) fn unsent(
         &mut self,
-        most: usize,
+        max: usize,
         lacks: impl Fn(Option<Feature>) -> Option<Feature>,
     ) -> (Vec<Bytes>, Vec<(Reply, Feature)>) {
         while !self.window.is_full()
@@ -108,8 +109,8 @@ impl Requests {
             let pushed = self.window.push_again(request);
             debug_assert!(pushed.is_ok());
         }
-        let refused = self.window.refused(most, lacks);
-        (self.window.unsent(most), refused)
+        let refused = self.window.refused(max, lacks);
+        (self.window.unsent(max), refused)
     }
 
     /// Whether there is something that could be sent now.
@@ -147,6 +148,6 @@ impl Requests {
     }
 }
 
-fn asker(actor: &Actor) -> (TenantId, UserId) {
+fn requester(actor: &Actor) -> (TenantId, UserId) {
     (actor.tenant.clone(), actor.user.clone())
 }

@@ -14,15 +14,16 @@ use wire::command::{Answer, Draft, Query, Refusal, UserCommand};
 use wire::signal::Signal;
 use wire::{ConversationId, ErrorCode, MessageId, UserId};
 
-use super::frame::{self, Echo};
-use super::reading;
+use super::Sessions;
 use super::resume;
-use super::state::{Session, TOKEN_WITHDRAWN};
+use crate::admission::rates::{self, RequestKind};
 use crate::attachments;
-use crate::backfill::{self, requests::BackfillRequest};
-use crate::rates::{self, Asked};
-use crate::route::Ask;
-use crate::shared::Shared;
+use crate::backfill;
+use crate::client::receipts;
+use crate::client::{Session, TOKEN_WITHDRAWN};
+use crate::outbox::frame::{self, Echo};
+use crate::problem::internal;
+use crate::route::OwnerRequest;
 
 /// Users whose presence is asked for at the price of one frame.
 const PRESENCES_PER_FRAME: usize = 100;
@@ -31,30 +32,32 @@ const PRESENCES_PER_FRAME: usize = 100;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handled {
     /// Something that is answered.
-    Asked,
+    Request,
     /// A `sync` or a `resume`. Events wait until it is placed.
     Sync,
     /// No frame of the protocol, which a client may not send too often.
-    Nonsense,
+    Malformed,
 }
 
 /// Handles one text frame.
-pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -> Handled {
-    let is_first = session.speaks_first();
+pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &str) -> Handled {
+    let is_first = session.is_first_frame();
     let Request { id, body } = match Request::parse(text) {
         Ok(request) => request,
-        Err(error) => return refuse(session, error),
+        Err(error) => return reject(session, error),
     };
     // Changes of messages cost the log what messages do, and are counted with them.
     if !matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. })
-        && let Err(refusal) = shared.rates.take(&session.actor, Asked::Frame)
+        && let Err(refusal) = sessions.admission.rates.take(&session.actor, RequestKind::Frame)
     {
         let echo = Echo { re: id, ..Echo::default() };
         session.outbox.answer(frame::error(echo, refusal));
-        return Handled::Asked;
+        return Handled::Request;
     }
     match body {
-        RequestBody::Send { conversation, draft } => send(shared, session, id, conversation, draft),
+        RequestBody::Send { conversation, draft } => {
+            send(sessions, session, id, conversation, draft)
+        }
         RequestBody::Amend { conversation, client_msg_id, seq, amendment } => {
             let echo = Echo {
                 re: id,
@@ -62,28 +65,25 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
                 client_msg_id: Some(client_msg_id.to_string()),
             };
             let command = UserCommand::Amend { client_msg_id, seq, amendment };
-            change(shared, session, (echo, None), conversation, command);
+            change(sessions, session, (echo, None), conversation, command);
         }
         RequestBody::Typing { conversation, active } => {
-            typing(shared, session, id, conversation, active);
+            typing(sessions, session, id, conversation, active);
         }
         RequestBody::Receipt { conversation, kind, seq } => {
-            if admits_signal(shared, session, id, conversation) {
-                receipt(shared, session, conversation, (kind, seq));
+            if check_signal(sessions, session, id, conversation) {
+                receipt(sessions, session, conversation, (kind, seq));
             }
         }
-        RequestBody::SetPresence(choice) => shared.presences.set(session, choice.into()),
+        RequestBody::SetPresence(choice) => sessions.presences.set(session, choice.into()),
         RequestBody::WatchPresence(users) => {
-            if let Err(refusal) = watch_presence(shared, session, users) {
+            if let Err(refusal) = watch_presence(sessions, session, users) {
                 session.outbox.answer(frame::error(Echo { re: id, ..Echo::default() }, refusal));
             }
         }
-        RequestBody::UnwatchPresence(users) => shared.presences.unwatch(session, &users),
+        RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
         RequestBody::Sync { after } => {
-            session.begin_requests(backfill::weight(after.len()));
-            // Before it is queued: whoever places it must find it counted.
-            session.outbox.settle(Settling::sync);
-            backfill::request(shared, session, BackfillRequest::Sync { re: id, after });
+            sessions.sync(session, id, after);
             return Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {
@@ -95,15 +95,15 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
         RequestBody::Resume { ticket, after } => {
             session.begin_requests(backfill::weight(after.len()));
             session.outbox.settle(Settling::sync);
-            shared.presences.begin_resume(session);
-            let resuming = resume::resume(shared.clone(), session.clone(), id, ticket, after);
-            shared.tasks.spawn_until_stop("resume", resuming);
+            sessions.presences.begin_resume(session);
+            let resuming = resume::resume(sessions.clone(), session.clone(), id, ticket, after);
+            sessions.env.tasks.spawn_until_stop("resume", resuming);
             return Handled::Sync;
         }
         RequestBody::RenewToken { token } => {
             session.begin_requests(1);
-            let renewing = answer_renewal(shared.clone(), session.clone(), id, token);
-            shared.tasks.spawn_until_stop("renewal", session.queue_renewal(renewing));
+            let renewing = answer_renewal(sessions.clone(), session.clone(), id, token);
+            sessions.env.tasks.spawn_until_stop("renewal", session.queue_renewal(renewing));
         }
         RequestBody::Ping => {
             let echo = Echo { re: id, ..Echo::default() };
@@ -114,23 +114,23 @@ pub(crate) fn handle(shared: &Arc<Shared>, session: &Arc<Session>, text: &str) -
             ));
         }
     }
-    Handled::Asked
+    Handled::Request
 }
 
 /// Whether a signal may go to a conversation. It is answered only if not.
-fn admits_signal(
-    shared: &Shared,
+fn check_signal(
+    sessions: &Sessions,
     session: &Arc<Session>,
     re: Option<String>,
     conversation: ConversationId,
 ) -> bool {
     let to = session.clone();
-    let refuse = move |refusal| {
+    let reject = move |refusal| {
         let echo = Echo { re, conversation_id: Some(conversation.to_string()), ..Echo::default() };
         to.outbox.answer(frame::error(echo, refusal));
     };
-    if let Err(refusal) = shared.admits(&session.actor.tenant, &conversation) {
-        refuse(refusal);
+    if let Err(refusal) = sessions.env.check_conversation(&session.actor.tenant, &conversation) {
+        reject(refusal);
         return false;
     }
     // The home drops a stranger's signal without a word, and it alone knows who is one.
@@ -138,62 +138,66 @@ fn admits_signal(
         let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
         let reply = Box::new(|answer: Result<Answer, Refusal>| {
             if let Some(refusal) = answer.err().filter(|refusal| !refusal.code.is_retryable()) {
-                refuse(refusal);
+                reject(refusal);
             }
         });
-        shared.route.ask(conversation, Ask::Query(Some(session.actor.clone()), empty_page), reply);
+        sessions.route.submit(
+            conversation,
+            OwnerRequest::Query(Some(session.actor.clone()), empty_page),
+            reply,
+        );
     }
     true
 }
 
 /// Every user is answered for, so many of them count as more frames.
 fn watch_presence(
-    shared: &Shared,
+    sessions: &Sessions,
     session: &Arc<Session>,
     users: Vec<UserId>,
 ) -> Result<(), Refusal> {
     for _ in 0..users.len() / PRESENCES_PER_FRAME {
-        shared.rates.take(&session.actor, Asked::Frame)?;
+        sessions.admission.rates.take(&session.actor, RequestKind::Frame)?;
     }
-    shared.presences.watch(session, users)
+    sessions.presences.watch(session, users)
 }
 
 fn receipt(
-    shared: &Shared,
+    sessions: &Sessions,
     session: &Session,
     conversation: ConversationId,
     (kind, seq): (ReceiptKind, u64),
 ) {
-    session.said().note(conversation, kind, seq);
-    for said in reading::receipts(session, kind, seq) {
-        shared.route.receipt(session, conversation, said);
+    session.sent_receipts().note(conversation, kind, seq);
+    for signal in receipts::receipts(session, kind, seq) {
+        sessions.route.receipt((session.number, &session.named_actor()), conversation, signal);
     }
 }
 
 fn typing(
-    shared: &Shared,
+    sessions: &Sessions,
     session: &Arc<Session>,
     re: Option<String>,
     conversation: ConversationId,
     active: bool,
 ) {
-    if admits_signal(shared, session, re, conversation)
-        && !shared.shedding.sheds(Work::Typing)
-        && session.is_typing_news(conversation, active, shared.now_ms())
+    if check_signal(sessions, session, re, conversation)
+        && !sessions.admission.shedding.sheds(Work::Typing)
+        && session.should_forward_typing(conversation, active, sessions.env.now_ms())
     {
-        shared.route.signal(session.actor.clone(), conversation, Signal::Typing { active });
+        sessions.route.signal(session.actor.clone(), conversation, Signal::Typing { active });
     }
 }
 
 /// In a task of its own: the token's key may have to be fetched.
 async fn answer_renewal(
-    shared: Arc<Shared>,
+    sessions: Arc<Sessions>,
     session: Arc<Session>,
     re: Option<String>,
     token: String,
 ) {
     let echo = Echo { re, ..Echo::default() };
-    session.outbox.answer(match renew_token(&shared, &session, &token).await {
+    session.outbox.answer(match renew_token(&sessions, &session, &token).await {
         Ok(renewed) => frame::answer("token.renewed", echo, renewed),
         Err(refusal) => frame::error(echo, refusal),
     });
@@ -202,28 +206,28 @@ async fn answer_renewal(
 
 /// The session goes on for as long as another token of its user allows.
 async fn renew_token(
-    shared: &Shared,
+    sessions: &Sessions,
     session: &Session,
     token: &str,
 ) -> Result<TokenRenewedPayload, Refusal> {
     let refused = |why: String| Refusal::new(ErrorCode::Unauthenticated, why);
-    let claims = shared.issuers.verify(token, auth::Verifier::verify_identity).await;
+    let claims = sessions.auth.issuers.verify(token, auth::Verifier::verify_identity).await;
     let claims = claims.map_err(|error| refused(error.to_string()))?;
     let actor = &session.actor;
     let is_same_device = claims.device.is_none() || claims.device == actor.device;
     if (&claims.tenant, &claims.user) != (&actor.tenant, &actor.user) || !is_same_device {
         return Err(refused("the token is another user's, or another device's".to_owned()));
     }
-    let expires_at_ms = shared.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
+    let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);
-    if !shared.verifier().trusts(claims.signed_by) {
+    if !sessions.auth.verifier().trusts(claims.signed_by) {
         session.outbox.close(TOKEN_WITHDRAWN);
     }
     Ok(TokenRenewedPayload { expires_at_ms })
 }
 
 fn send(
-    shared: &Arc<Shared>,
+    sessions: &Arc<Sessions>,
     session: &Arc<Session>,
     re: Option<String>,
     conversation: ConversationId,
@@ -235,45 +239,55 @@ fn send(
         client_msg_id: Some(draft.client_msg_id.to_string()),
     };
     let message_id = MessageId::derive(&conversation, &session.actor.user, &draft.client_msg_id);
-    change(shared, session, (echo, Some(message_id)), conversation, UserCommand::Send(draft));
+    change(sessions, session, (echo, Some(message_id)), conversation, UserCommand::Send(draft));
 }
 
 /// Asks the home for a change that is answered by `message.ack`.
 fn change(
-    shared: &Arc<Shared>,
+    sessions: &Arc<Sessions>,
     session: &Arc<Session>,
     (echo, message_id): (Echo, Option<MessageId>),
     conversation: ConversationId,
     command: UserCommand,
 ) {
-    let counted = count_send(shared, session);
-    let admitted = counted.and_then(|()| shared.admits(&session.actor.tenant, &conversation));
+    let counted = count_send(sessions, session);
+    let admitted = counted
+        .and_then(|()| sessions.env.check_conversation(&session.actor.tenant, &conversation));
     if let Err(refusal) = admitted {
         session.outbox.answer(frame::error(echo, refusal));
         return;
     }
     session.begin_request();
-    let sent = Sent { session: session.clone(), echo, conversation, message_id };
-    let reply = Box::new(move |result| sent.reply(result));
+    let pending = PendingAck { session: session.clone(), echo, conversation, message_id };
+    let reply = Box::new(move |result| pending.reply(result));
     let drain = || {
-        let draining = drain_sends(shared.clone(), session.clone(), conversation);
-        shared.tasks.spawn_until_stop("attachments", draining);
+        let draining = drain_sends(sessions.clone(), session.clone(), conversation);
+        sessions.env.tasks.spawn_until_stop("attachments", draining);
     };
     if let Some((command, reply)) = session.send_queues.push(conversation, (command, reply), drain)
     {
-        shared.route.ask(conversation, Ask::Command(session.actor.clone(), command), reply);
+        sessions.route.submit(
+            conversation,
+            OwnerRequest::Command(session.actor.clone(), command),
+            reply,
+        );
     }
 }
 
 /// Resolves attachments and passes the queued commands on, in order.
-async fn drain_sends(shared: Arc<Shared>, session: Arc<Session>, conversation: ConversationId) {
+async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
     let mut outcome = Ok(());
     while let Some((mut command, reply)) = session.send_queues.pop(&conversation) {
         if let (Ok(()), UserCommand::Send(draft)) = (&outcome, &mut command) {
-            outcome = attachments::resolve(&shared, &session.actor, conversation, draft).await;
+            outcome =
+                attachments::resolve(&sessions.env, &session.actor, conversation, draft).await;
         }
         let Err(refusal) = outcome.clone() else {
-            shared.route.ask(conversation, Ask::Command(session.actor.clone(), command), reply);
+            sessions.route.submit(
+                conversation,
+                OwnerRequest::Command(session.actor.clone(), command),
+                reply,
+            );
             continue;
         };
         // A retryable refusal also meets the commands behind it, or they would pass the retry.
@@ -288,12 +302,12 @@ async fn drain_sends(shared: Arc<Shared>, session: Arc<Session>, conversation: C
 ///
 /// # Errors
 /// `rate_limited`, until the time that an earlier message was given is over.
-fn count_send(shared: &Shared, session: &Session) -> Result<(), Refusal> {
-    let now_ms = shared.now_ms();
+fn count_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
+    let now_ms = sessions.env.now_ms();
     if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
         return Err(rates::refused(Duration::from_millis(wait_ms), "send", "messages"));
     }
-    let taken = shared.rates.take(&session.actor, Asked::Send);
+    let taken = sessions.admission.rates.take(&session.actor, RequestKind::Send);
     if let Err(Refusal { retry_after_ms: Some(wait_ms), .. }) = &taken {
         session.refuse_sends(now_ms, *wait_ms);
     }
@@ -301,7 +315,7 @@ fn count_send(shared: &Shared, session: &Session) -> Result<(), Refusal> {
 }
 
 /// A message that a session has sent, or changed.
-struct Sent {
+struct PendingAck {
     session: Arc<Session>,
     echo: Echo,
     conversation: ConversationId,
@@ -309,7 +323,7 @@ struct Sent {
     message_id: Option<MessageId>,
 }
 
-impl Sent {
+impl PendingAck {
     fn reply(self, result: Result<Answer, Refusal>) {
         let Self { session, echo, conversation, message_id } = self;
         let frame = match result {
@@ -318,17 +332,17 @@ impl Sent {
                 let payload = AckPayload::new(&ack, message_id, conversation.shard.durability);
                 frame::answer("message.ack", echo, payload)
             }
-            Ok(_) => frame::error(echo, frame::internal()),
+            Ok(_) => frame::error(echo, internal()),
             Err(refusal) => frame::error(echo, refusal),
         };
         session.end_request(frame);
     }
 }
 
-fn refuse(session: &Session, error: RequestError) -> Handled {
+fn reject(session: &Session, error: RequestError) -> Handled {
     let RequestError { code, message, re, conversation_id, client_msg_id } = error;
     let echo = Echo { re, conversation_id, client_msg_id };
     session.outbox.answer(frame::error(echo, Refusal::new(code, message)));
     // Types of a later version and bodies that are too long are no abuse.
-    if code == ErrorCode::BadFrame { Handled::Nonsense } else { Handled::Asked }
+    if code == ErrorCode::BadFrame { Handled::Malformed } else { Handled::Request }
 }

@@ -18,18 +18,20 @@ use wire::command::Refusal;
 use wire::presence::DevicePresence;
 use wire::{ConversationId, ErrorCode};
 
-use super::frame::{self, Echo};
-use super::state::Session;
-use crate::backfill::{self, requests::BackfillRequest};
-use crate::peers;
-use crate::shared::Shared;
+use super::Sessions;
+use super::peers;
+use crate::backfill;
+use crate::client::Session;
+use crate::client::backfill_queue::BackfillRequest;
+use crate::outbox::frame::{self, Echo};
+use crate::route::feed::Watches as _;
 
 /// The ticket of a session.
-pub(super) fn ticket(shared: &Shared, session: &Session) -> String {
-    shared.verifier().issue_resume(&ResumeTicket {
+pub(super) fn ticket(sessions: &Sessions, session: &Session) -> String {
+    sessions.auth.verifier().issue_resume(&ResumeTicket {
         tenant: session.actor.tenant.clone(),
         user: session.actor.user.clone(),
-        edge: shared.node.clone(),
+        edge: sessions.env.node.clone(),
         session: session.number,
         number: session.ticket,
         made_ms: unix_ms(),
@@ -38,32 +40,32 @@ pub(super) fn ticket(shared: &Shared, session: &Session) -> String {
 
 /// Answers a `resume`, once its ticket is used. Live events wait for it.
 pub(super) async fn resume(
-    shared: Arc<Shared>,
+    sessions: Arc<Sessions>,
     session: Arc<Session>,
     re: Option<String>,
     ticket: String,
     after: BTreeMap<ConversationId, SyncAfter>,
 ) {
-    match redeem(&shared, &session, &ticket).await {
+    match redeem(&sessions, &session, &ticket).await {
         Ok(device) => {
-            shared.presences.end_resume(&session, device);
+            sessions.presences.end_resume(&session, device);
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "resumed").increment(1);
             if loses_interest() {
                 for conversation in after.keys() {
-                    shared.route.interest(conversation, |interest| interest.take(conversation));
+                    sessions.route.interest(conversation, |interest| interest.take(conversation));
                 }
             }
-            backfill::request(&shared, &session, BackfillRequest::Sync { re, after });
+            sessions.backfills.request(&session, BackfillRequest::Sync { re, after });
         }
         Err(refusal) => {
-            shared.presences.end_resume(&session, DevicePresence::default());
+            sessions.presences.end_resume(&session, DevicePresence::default());
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "refused").increment(1);
             let echo = Echo { re, ..Echo::default() };
             session.outbox.answer(frame::error(echo, refusal));
             session.end_requests(backfill::weight(after.len()));
             // It may still say with a `sync` what it has.
             session.outbox.settle(Settling::begin_again);
-            tokio::time::sleep(shared.limits.settle).await;
+            tokio::time::sleep(sessions.env.limits.settle).await;
             session.outbox.settle(Settling::pass);
         }
     }
@@ -77,24 +79,25 @@ fn loses_interest() -> bool {
 
 /// Uses a ticket, and ends the session that it is of.
 async fn redeem(
-    shared: &Arc<Shared>,
+    sessions: &Arc<Sessions>,
     session: &Session,
     ticket: &str,
 ) -> Result<DevicePresence, Refusal> {
     let invalid = |why: String| Err(Refusal::new(ErrorCode::ResumeInvalid, why));
-    let ticket = match shared.verifier().verify_resume(ticket, unix_ms()) {
+    let ticket = match sessions.auth.verifier().verify_resume(ticket, unix_ms()) {
         Ok(ticket) => ticket,
         Err(error) => return invalid(format!("the ticket is not valid: {error}")),
     };
     if (&ticket.tenant, &ticket.user) != (&session.actor.tenant, &session.actor.user) {
         return invalid("the ticket is another user's".to_owned());
     }
-    let answer = peers::end_session(shared, &ticket).await;
+    let answer = peers::end_session(sessions, &ticket).await;
     answer.unwrap_or_else(|| {
-        shared
+        sessions
+            .auth
             .used_tickets
             .take(&ticket)
             .then(DevicePresence::default)
-            .ok_or_else(peers::used_before)
+            .ok_or_else(peers::ticket_reused)
     })
 }

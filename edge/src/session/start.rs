@@ -15,62 +15,72 @@ use wire::client::event::{Hello, HelloLimits};
 use wire::command::{Answer, InboxLine, Query, Refusal};
 use wire::{ConversationId, limits};
 
-use super::encoded::Encoded;
-use super::frame;
+use super::Sessions;
 use super::resume;
-use super::state::{Session, random_id};
-use crate::delivery::recipient::{Guard, Listen, Told};
-use crate::known;
-use crate::shared::Shared;
+use crate::client::{Session, random_id};
+use crate::delivery::recipient::{AttachGuard, AttachProgress, ProgressCallback};
+use crate::known_users;
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
+use crate::problem::internal;
 
 /// Pause before a user's own stream is asked again after it has failed to answer.
-const PAUSE: Duration = Duration::from_millis(500);
+const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// Attaches the session and puts `hello` into its outbox.
-pub(super) async fn start(shared: &Arc<Shared>, session: &Arc<Session>, listen: Listen) {
+pub(super) async fn start(
+    sessions: &Arc<Sessions>,
+    session: &Arc<Session>,
+    on_progress: ProgressCallback,
+) {
     session.outbox.settle(|settling| *settling = Settling::begin());
     let (held, mut attached) = mpsc::channel(1);
-    let guard = Guard::new(held, listen);
-    let (shared_of_task, session_of_task) = (shared.clone(), session.clone());
-    shared.tasks.spawn_until_stop("attach", attach(shared_of_task, session_of_task, guard));
+    let guard = AttachGuard::new(held, on_progress);
+    let (sessions_of_task, session_of_task) = (sessions.clone(), session.clone());
+    sessions.env.tasks.spawn_until_stop("attach", attach(sessions_of_task, session_of_task, guard));
     // Nothing is ever sent: it ends when the last guard is dropped.
-    let attached = shared.stop.run_until_cancelled(attached.recv());
-    if tokio::time::timeout(shared.limits.hello_wait, attached).await.is_err() {
+    let attached = sessions.env.stop.run_until_cancelled(attached.recv());
+    if tokio::time::timeout(sessions.env.limits.hello_wait, attached).await.is_err() {
         metrics::counter!("hearth_edge_late_attaches_total").increment(1);
         tracing::info!(session = session.number, "hello goes out before all homes have answered");
     }
-    session.outbox.answer(hello(shared, session));
+    session.outbox.answer(hello(sessions, session));
 }
 
 /// Attaches the user's own stream and every conversation that it names, however long that takes.
-async fn attach(shared: Arc<Shared>, session: Arc<Session>, guard: Guard) {
+async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGuard) {
     let actor = &session.actor;
-    let Some(own) = shared.world.user_stream_id(&actor.tenant, &actor.user) else { return };
+    let Some(own) = sessions.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
     let mut after = None;
     let mut is_first = true;
     while !session.outbox.is_closed() {
-        match page(&shared, &session, own, after).await {
+        match page(&sessions, &session, own, after).await {
             Ok((lines, next, head_ver)) => {
                 if std::mem::take(&mut is_first) {
-                    shared.route.attach(&session, own, StartAt::After(head_ver), None);
-                    shared.route.read_settings(&session, Some(guard.clone()));
+                    sessions.dispatcher.attach(&session, own, StartAt::After(head_ver), None);
+                    sessions.dispatcher.read_settings(&session, Some(guard.clone()));
                     if head_ver == 0 {
-                        register(&shared, &session).await;
+                        register(&sessions, &session).await;
                     }
                 }
                 for line in lines {
                     let (conversation, at_ver) = (line.conversation, line.at_ver);
-                    guard.tell(Told::Member { conversation, at_ver });
+                    guard.report(AttachProgress::Member { conversation, at_ver });
                     let from = StartAt::Now { at_ver: line.at_ver };
-                    shared.route.attach(&session, line.conversation, from, Some(guard.clone()));
+                    sessions.dispatcher.attach(
+                        &session,
+                        line.conversation,
+                        from,
+                        Some(guard.clone()),
+                    );
                 }
                 if next.is_none() {
-                    guard.tell(Told::All { stream: own, ver: head_ver });
+                    guard.report(AttachProgress::Complete { stream: own, ver: head_ver });
                     return;
                 }
                 after = next;
             }
-            Err(refusal) if refusal.code.is_retryable() => tokio::time::sleep(PAUSE).await,
+            Err(refusal) if refusal.code.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
             Err(refusal) => {
                 tracing::error!(session = session.number, code = %refusal.code, "the user's own stream cannot be read");
                 return;
@@ -80,46 +90,46 @@ async fn attach(shared: Arc<Shared>, session: Arc<Session>, guard: Guard) {
 }
 
 /// Before `hello`: whoever has it can be added to conversations.
-async fn register(shared: &Shared, session: &Session) {
-    while let Err(refusal) = known::register(shared, &session.actor).await {
+async fn register(sessions: &Sessions, session: &Session) {
+    while let Err(refusal) = known_users::register(&sessions.route, &session.actor).await {
         if !refusal.code.is_retryable() || session.outbox.is_closed() {
             tracing::warn!(session = session.number, code = %refusal.code, "the user cannot be registered");
             return;
         }
-        tokio::time::sleep(PAUSE).await;
+        tokio::time::sleep(RETRY_DELAY).await;
     }
 }
 
 type Page = (Vec<InboxLine>, Option<ConversationId>, u64);
 
 async fn page(
-    shared: &Shared,
+    sessions: &Sessions,
     session: &Session,
     own: ConversationId,
     after: Option<ConversationId>,
 ) -> Result<Page, Refusal> {
-    match shared
+    match sessions
         .route
         .query(own, Some(session.actor.clone()), Query::Inbox { after, limit: 0 })
         .await?
     {
         Answer::Inbox { lines, next, head_ver } => Ok((lines, next, head_ver)),
-        _ => Err(frame::internal()),
+        _ => Err(internal()),
     }
 }
 
-fn hello(shared: &Shared, session: &Session) -> Encoded {
+fn hello(sessions: &Sessions, session: &Session) -> Encoded {
     let actor = &session.actor;
     let hello = Hello {
         session_id: format!("ses_{}", random_id()),
         user_id: actor.user.to_string(),
         tenant: actor.tenant.to_string(),
         device_id: actor.device.as_ref().map(ToString::to_string).unwrap_or_default(),
-        region: shared.region_name.clone(),
-        edge: shared.node.to_string(),
+        region: sessions.env.region_name.clone(),
+        edge: sessions.env.node.to_string(),
         server_time_ms: unix_ms(),
-        heartbeat_ms: u64::try_from(shared.limits.heartbeat.as_millis()).unwrap_or(u64::MAX),
-        resume: resume::ticket(shared, session),
+        heartbeat_ms: u64::try_from(sessions.env.limits.heartbeat.as_millis()).unwrap_or(u64::MAX),
+        resume: resume::ticket(sessions, session),
         limits: HelloLimits {
             frame_bytes: limits::FRAME_BYTES as u64,
             body_bytes: limits::BODY_BYTES as u64,

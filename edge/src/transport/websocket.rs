@@ -1,16 +1,18 @@
 //! Sessions on WebSockets: the socket, the frames on it, and the loop between it and the session.
 
-pub(crate) mod framing;
+mod framing;
+pub(crate) mod handshake;
 mod pump;
 pub(crate) mod socket;
+pub(super) mod upgrade;
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite};
 
-use crate::session::state::Session;
-use crate::session::{self, Starting};
+use crate::client::Session;
+use crate::session::Starting;
 use crate::shared::Shared;
 use socket::Socket;
 
@@ -24,16 +26,16 @@ const CLOSE_TIMEOUT_AT_STOP: Duration = Duration::from_millis(300);
     clippy::manual_async_fn,
     reason = "an async fn holds the socket twice: as its argument and as its variable"
 )]
-pub(crate) fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
+fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
     shared: Arc<Shared>,
     session: Arc<Session>,
     mut socket: Socket<S>,
     starting: Box<Starting>,
 ) -> impl Future<Output = ()> + Send {
     async move {
-        Box::pin(session::begin(&shared, &session, starting, Arc::new(|_| {}))).await;
+        Box::pin(shared.sessions.begin(&session, starting, Arc::new(|_| {}))).await;
         let end = pump::pump(&shared, &session, &mut socket).await;
-        session::end(&shared, &session);
+        shared.sessions.end(&session);
         tracing::debug!(session = session.number, ?end, "session ended");
         Box::pin(close(&shared, &mut socket, end)).await;
     }
@@ -51,12 +53,12 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
                     .increment(1);
                 socket.close(close).await
             }
-            pump::End::Left => socket.leave().await,
-            pump::End::Gone => Ok(()),
+            pump::End::ClientClosed => socket.finish_close().await,
+            pump::End::Disconnected => Ok(()),
         }
     };
     let stop = async {
-        shared.stop.cancelled().await;
+        shared.env.stop.cancelled().await;
         tokio::time::sleep(CLOSE_TIMEOUT_AT_STOP).await;
     };
     // A client that takes no close is cut off.

@@ -15,16 +15,14 @@ use wire::client::close;
 
 use super::framing::{self, Batch};
 use super::socket::{Incoming, Socket};
-use crate::session::outbox::{Close, Outgoing};
+use crate::admission::LARGE_FRAME_BYTES;
+use crate::client::Session;
+use crate::outbox::{Bound, Close, Outgoing};
 use crate::session::requests::{self, Handled};
-use crate::session::state::Session;
 use crate::shared::Shared;
 
-/// Smaller frames cost less than their system call, and are exempt from the byte-rate limit.
-const LARGE_BYTES: usize = 4 * 1024;
-
 /// Frames handled before others get their turn.
-const FRAMES_PER_TURN: usize = 64;
+const FRAMES_PER_POLL: usize = 64;
 /// Small frames that wait together are copied into one write of at most so many bytes.
 const COALESCE_BYTES: usize = 16 * 1024;
 /// Answers that may wait before the client is read again.
@@ -36,58 +34,56 @@ pub(crate) enum End {
     /// We close it.
     Close(Close),
     /// The client closed; its close is echoed.
-    Left,
+    ClientClosed,
     /// The socket is gone.
-    Gone,
+    Disconnected,
 }
 
 /// How often a client may talk nonsense.
 #[derive(Default)]
-struct Abuse {
+struct BadFrameCounter {
     since_ms: u64,
     count: u32,
 }
 
-impl Abuse {
+impl BadFrameCounter {
     /// Counts one bad frame; true when that is enough.
-    fn is_too_much(&mut self, now_ms: u64, window: Duration, most: u32) -> bool {
+    fn exceeds_limit(&mut self, now_ms: u64, window: Duration, max: u32) -> bool {
         if u128::from(now_ms.saturating_sub(self.since_ms)) >= window.as_millis() {
             *self = Self { since_ms: now_ms, count: 0 };
         }
         self.count += 1;
-        self.count >= most
+        self.count >= max
     }
 }
 
 /// A large frame that waits for its user's [turn](crate::transport::turns). So do the frames behind
 /// it, but not those of the other direction.
-struct Waiting<T> {
-    turn: Pin<Box<Sleep>>,
+struct Throttled<T> {
+    throttle: Pin<Box<Sleep>>,
     frame: T,
 }
 
 /// The turn that a frame of so many bytes has to wait for, if any.
-fn turn(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
-    if bytes < LARGE_BYTES || session.outbox.closing().is_some() {
+fn throttle(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
+    if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
         return None;
     }
-    let pace = shared.rates.turn_bytes_per_second(&session.actor.tenant);
-    let user = (session.actor.tenant.clone(), session.actor.user.clone());
-    let begins = shared.turns.reserve(user, bytes, pace, tokio::time::Instant::now().into_std())?;
-    Some(Box::pin(tokio::time::sleep_until(begins.into())))
+    let begins = shared.admission.reserve_frame(&session.actor, bytes)?;
+    Some(Box::pin(tokio::time::sleep_until(begins)))
 }
 
 struct Pump<'a, S> {
     shared: &'a Arc<Shared>,
     session: &'a Arc<Session>,
     socket: &'a mut Socket<S>,
-    abuse: Abuse,
+    abuse: BadFrameCounter,
     /// How long events wait for a first frame of the client.
     settle: Option<Pin<Box<Sleep>>>,
     /// How long the answers that wait hold a close back.
     closing: Option<Pin<Box<Sleep>>>,
-    unhandled: Option<Box<Waiting<Utf8Bytes>>>,
-    unwritten: Option<Box<Waiting<Bytes>>>,
+    unhandled: Option<Box<Throttled<Utf8Bytes>>>,
+    unwritten: Option<Box<Throttled<Bytes>>>,
 }
 
 /// Runs until the session ends. Events are held back for a moment, see [`crate::Limits::settle`].
@@ -96,7 +92,7 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     session: &Arc<Session>,
     socket: &mut Socket<S>,
 ) -> End {
-    let settle = Some(Box::pin(tokio::time::sleep(shared.limits.settle)));
+    let settle = Some(Box::pin(tokio::time::sleep(shared.env.limits.settle)));
     let (abuse, closing, unhandled, unwritten) = Default::default();
     let mut pump = Pump { shared, session, socket, abuse, settle, closing, unhandled, unwritten };
     let end = std::future::poll_fn(|cx| pump.poll(cx)).await;
@@ -113,12 +109,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         {
             self.settle();
         }
-        for _ in 0..FRAMES_PER_TURN {
+        for _ in 0..FRAMES_PER_POLL {
             if let Poll::Ready(gone) = self.write(cx) {
                 return Poll::Ready(gone);
             }
             if let Some(close) = self.session.outbox.closing() {
-                return self.poll_answered(cx).map(|()| End::Close(close));
+                return self.poll_responses_flushed(cx).map(|()| End::Close(close));
             }
             if !self.may_read() {
                 return Poll::Pending;
@@ -140,17 +136,17 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
         loop {
             if let Some(waiting) = &mut self.unhandled {
-                ready!(waiting.turn.as_mut().poll(cx));
+                ready!(waiting.throttle.as_mut().poll(cx));
             }
             if let Some(waiting) = self.unhandled.take() {
                 return Poll::Ready(Incoming::Text(waiting.frame));
             }
             let incoming = ready!(self.socket.poll_read(cx));
             let Incoming::Text(frame) = incoming else { return Poll::Ready(incoming) };
-            let Some(turn) = turn(self.shared, self.session, frame.len()) else {
+            let Some(throttle) = throttle(self.shared, self.session, frame.len()) else {
                 return Poll::Ready(Incoming::Text(frame));
             };
-            self.unhandled = Some(Box::new(Waiting { turn, frame }));
+            self.unhandled = Some(Box::new(Throttled { throttle, frame }));
         }
     }
 
@@ -158,13 +154,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         loop {
             if let Some(waiting) = &mut self.unwritten
-                && waiting.turn.as_mut().poll(cx).is_pending()
+                && waiting.throttle.as_mut().poll(cx).is_pending()
                 && self.session.outbox.closing().is_none()
             {
                 return Poll::Pending;
             }
             self.release();
-            let written = self.write_until_turn(cx);
+            let written = self.write_until_throttled(cx);
             if written.is_ready() || self.unwritten.is_none() {
                 return written;
             }
@@ -178,8 +174,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     }
 
     /// Writes until the outbox is empty, the socket is full, or a frame has to wait for its turn.
-    fn write_until_turn(&mut self, cx: &mut Context<'_>) -> Poll<End> {
-        let bound = self.shared.limits.outbox();
+    fn write_until_throttled(&mut self, cx: &mut Context<'_>) -> Poll<End> {
+        let bound = Bound::new(&self.shared.env.limits);
         let (shared, session, waiting) = (self.shared, self.session, &mut self.unwritten);
         let next = || {
             let mut batch = Batch::default();
@@ -190,8 +186,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 });
             });
             let bytes = batch.finish()?;
-            let Some(turn) = turn(shared, session, bytes.len()) else { return Some(bytes) };
-            *waiting = Some(Box::new(Waiting { turn, frame: bytes }));
+            let Some(throttle) = throttle(shared, session, bytes.len()) else { return Some(bytes) };
+            *waiting = Some(Box::new(Throttled { throttle, frame: bytes }));
             None
         };
         match self.socket.poll_write(cx, next) {
@@ -199,12 +195,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
                 self.session.note_progress();
                 Poll::Pending
             }
-            Poll::Ready(Err(_)) => Poll::Ready(End::Gone),
+            Poll::Ready(Err(_)) => Poll::Ready(End::Disconnected),
             Poll::Pending => {
                 if self.socket.take_progress() {
                     self.session.note_progress();
                 }
-                self.session.note_stalled(self.shared.now_ms());
+                self.session.note_stalled(self.shared.env.now_ms());
                 Poll::Pending
             }
         }
@@ -212,7 +208,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
 
     /// Ready when the answers have left, or the client does not take them in time: an ack that is
     /// earned leaves before the close.
-    fn poll_answered(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+    fn poll_responses_flushed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.session.outbox.answers() == 0 {
             return Poll::Ready(());
         }
@@ -223,31 +219,31 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// A client is not read while too much of what it asked is under way: TCP tells it to wait. The
     /// answers wake this task.
     fn may_read(&self) -> bool {
-        self.session.requests() < self.shared.limits.requests_per_session
+        self.session.requests() < self.shared.env.limits.requests_per_session
             && self.session.outbox.answers() < ANSWERS_MAX
     }
 
     fn handle(&mut self, incoming: Incoming) -> Option<End> {
-        let now_ms = self.shared.now_ms();
+        let now_ms = self.shared.env.now_ms();
         self.session.note_alive(now_ms);
         match incoming {
             Incoming::Text(text) => {
-                let handled = requests::handle(self.shared, self.session, &text);
+                let handled = requests::handle(&self.shared.sessions, self.session, &text);
                 if handled == Handled::Sync {
                     self.settle = None;
                 } else {
                     self.settle();
                 }
-                let limits = &self.shared.limits;
-                let is_nonsense = handled == Handled::Nonsense;
-                (is_nonsense
-                    && self.abuse.is_too_much(now_ms, limits.abuse_window, limits.bad_frames))
+                let limits = &self.shared.env.limits;
+                let is_malformed = handled == Handled::Malformed;
+                (is_malformed
+                    && self.abuse.exceeds_limit(now_ms, limits.abuse_window, limits.bad_frames))
                 .then_some(End::Close(ABUSE))
             }
-            Incoming::Alive => None,
-            Incoming::Closed => Some(End::Left),
-            Incoming::Gone => Some(End::Gone),
-            Incoming::Fault(close) => Some(End::Close(close)),
+            Incoming::Heartbeat => None,
+            Incoming::Closed => Some(End::ClientClosed),
+            Incoming::Disconnected => Some(End::Disconnected),
+            Incoming::Violation(close) => Some(End::Close(close)),
         }
     }
 
@@ -267,10 +263,10 @@ mod tests {
     #[test]
     fn only_many_bad_frames_in_a_short_time_are_too_much() {
         let window = Duration::from_secs(10);
-        let mut abuse = Abuse::default();
-        assert!((0..19).all(|n| !abuse.is_too_much(1_000 + n, window, 20)));
-        assert!(abuse.is_too_much(2_000, window, 20));
-        let mut slow = Abuse::default();
-        assert!((0..100).all(|n| !slow.is_too_much(n * 1_000, window, 20)));
+        let mut abuse = BadFrameCounter::default();
+        assert!((0..19).all(|n| !abuse.exceeds_limit(1_000 + n, window, 20)));
+        assert!(abuse.exceeds_limit(2_000, window, 20));
+        let mut slow = BadFrameCounter::default();
+        assert!((0..100).all(|n| !slow.exceeds_limit(n * 1_000, window, 20)));
     }
 }

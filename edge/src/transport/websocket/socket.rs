@@ -18,7 +18,7 @@ use wire::client::close;
 use wire::limits;
 
 use super::framing;
-use crate::session::outbox::Close;
+use crate::outbox::Close;
 
 /// The read buffer is zeroed before every read, and kept while idle: small is fast and cheap here.
 const READ_BUFFER_BYTES: usize = 512;
@@ -50,13 +50,13 @@ pub(crate) enum Incoming {
     /// A text message.
     Text(tokio_tungstenite::tungstenite::Utf8Bytes),
     /// A ping or a pong: a sign of life.
-    Alive,
+    Heartbeat,
     /// The client closes; its close is echoed.
     Closed,
     /// The socket is gone.
-    Gone,
+    Disconnected,
     /// The client broke the protocol or a limit: close with this.
-    Fault(Close),
+    Violation(Close),
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
@@ -80,24 +80,24 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             return Poll::Pending;
         }
         let Self { io, parser, early, controls, .. } = self;
-        let mut side = Side { io, cx, early, controls };
-        Poll::Ready(match parser.read(&mut side) {
+        let mut parser_io = ParserIo { io, cx, early, controls };
+        Poll::Ready(match parser.read(&mut parser_io) {
             Ok(Message::Text(text)) => Incoming::Text(text),
-            Ok(Message::Binary(_)) => Incoming::Fault(UNSUPPORTED),
+            Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
             Ok(Message::Ping(_)) => {
                 // Only gathers the pong: the side never blocks.
-                let _ = parser.flush(&mut side);
-                Incoming::Alive
+                let _ = parser.flush(&mut parser_io);
+                Incoming::Heartbeat
             }
-            Ok(Message::Pong(_) | Message::Frame(_)) => Incoming::Alive,
+            Ok(Message::Pong(_) | Message::Frame(_)) => Incoming::Heartbeat,
             Ok(Message::Close(_)) => {
-                let _ = parser.flush(&mut side);
+                let _ = parser.flush(&mut parser_io);
                 Incoming::Closed
             }
             Err(Error::Io(error)) if error.kind() == io::ErrorKind::WouldBlock => {
                 return Poll::Pending;
             }
-            Err(error) => fault(&error),
+            Err(error) => classify_error(&error),
         })
     }
 
@@ -153,7 +153,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     }
 
     /// Writes what is begun (the echo of a close), then as [`Socket::close`].
-    pub(crate) async fn leave(&mut self) -> io::Result<()> {
+    pub(crate) async fn finish_close(&mut self) -> io::Result<()> {
         std::future::poll_fn(|cx| self.poll_write(cx, || None)).await?;
         self.linger().await
     }
@@ -175,8 +175,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
 
 const UNSUPPORTED: Close = Close { code: close::UNSUPPORTED, reason: "only text frames" };
 
-fn fault(error: &Error) -> Incoming {
-    let closed = |code, reason| Incoming::Fault(Close { code, reason });
+fn classify_error(error: &Error) -> Incoming {
+    let closed = |code, reason| Incoming::Violation(Close { code, reason });
     match error {
         Error::Capacity(CapacityError::MessageTooLong { .. }) => {
             closed(close::TOO_LARGE, "over the frame limit")
@@ -187,20 +187,20 @@ fn fault(error: &Error) -> Incoming {
         | Error::AlreadyClosed
         | Error::Protocol(
             tokio_tungstenite::tungstenite::error::ProtocolError::ResetWithoutClosingHandshake,
-        ) => Incoming::Gone,
+        ) => Incoming::Disconnected,
         _ => closed(close::PROTOCOL, "not WebSocket"),
     }
 }
 
 /// The stream as tungstenite sees it while it reads: reads from the socket, "writes" aside.
-struct Side<'a, 'b, S> {
+struct ParserIo<'a, 'b, S> {
     io: &'a mut S,
     cx: &'a mut Context<'b>,
     early: &'a mut Bytes,
     controls: &'a mut Vec<u8>,
 }
 
-impl<S: AsyncRead + Unpin> Read for Side<'_, '_, S> {
+impl<S: AsyncRead + Unpin> Read for ParserIo<'_, '_, S> {
     fn read(&mut self, buf: &mut [u8]) -> io::Result<usize> {
         if !self.early.is_empty() {
             let n = self.early.len().min(buf.len());
@@ -223,7 +223,7 @@ impl<S: AsyncRead + Unpin> Read for Side<'_, '_, S> {
     }
 }
 
-impl<S> Write for Side<'_, '_, S> {
+impl<S> Write for ParserIo<'_, '_, S> {
     fn write(&mut self, buf: &[u8]) -> io::Result<usize> {
         self.controls.extend_from_slice(buf);
         Ok(buf.len())

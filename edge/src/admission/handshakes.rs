@@ -1,0 +1,152 @@
+//! How many sessions start at once. When an edge has died, thousands of clients come to the others
+//! together; an edge that takes all of them serves nobody.
+//!
+//! An edge measures how late its own work is done. While that is late for longer than a moment,
+//! fewer sessions may start at once. Whoever is refused gets a slot to come again: the slots follow
+//! each other as fast as sessions have started lately.
+
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+/// Work that waits so long for its turn is late.
+const DELAY_TARGET: Duration = Duration::from_millis(100);
+/// So many may always start at once.
+const LIMIT_MIN: f64 = 128.0;
+/// Sessions started in a second, before it was ever measured, and the least that is believed.
+const RATE_INITIAL: f64 = 500.0;
+const RATE_MIN: f64 = 20.0;
+/// The first slot is so far away, and the last.
+const RETRY_MIN: Duration = Duration::from_millis(250);
+const RETRY_MAX: Duration = Duration::from_secs(30);
+/// Share of the newest measurement in the rate.
+const SMOOTHING: f64 = 0.3;
+
+/// See the module.
+pub(crate) struct HandshakeLimiter(Mutex<State>);
+
+/// One session that starts. Dropped, it has started, or has given up.
+pub(crate) struct HandshakePermit(Arc<HandshakeLimiter>);
+
+struct State {
+    limit_max: f64,
+    /// So many may start at once, now.
+    limit: f64,
+    /// Otherwise none starts.
+    is_open: bool,
+    in_progress: usize,
+    /// Since the last look.
+    completed: u32,
+    has_rejected: bool,
+    sampled_at: Instant,
+    /// Sessions that start in a second when more want to.
+    rate: f64,
+    next_slot: Instant,
+}
+
+impl HandshakeLimiter {
+    pub(crate) fn new(limit_max: usize, now: Instant) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(State {
+            limit_max: limit_max as f64,
+            limit: limit_max as f64,
+            is_open: true,
+            in_progress: 0,
+            completed: 0,
+            has_rejected: false,
+            sampled_at: now,
+            rate: RATE_INITIAL,
+            next_slot: now,
+        })))
+    }
+
+    fn lock(&self) -> MutexGuard<'_, State> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Lets a session start.
+    ///
+    /// # Errors
+    /// How long its client is to wait before it comes again.
+    pub(crate) fn try_acquire(self: &Arc<Self>, now: Instant) -> Result<HandshakePermit, Duration> {
+        let mut state = self.lock();
+        if state.is_open && (state.in_progress as f64) < state.limit {
+            state.in_progress += 1;
+            return Ok(HandshakePermit(self.clone()));
+        }
+        state.has_rejected = true;
+        let slot = state.next_slot.max(now + RETRY_MIN).min(now + RETRY_MAX);
+        state.next_slot = slot + Duration::from_secs_f64(1.0 / state.rate);
+        Err(slot - now)
+    }
+
+    /// Several times a second: how late work is done, for a while already, and whether new sessions
+    /// are taken at all.
+    pub(crate) fn sample(&self, delay: Duration, is_open: bool, now: Instant) {
+        let mut state = self.lock();
+        let elapsed = now.saturating_duration_since(state.sampled_at).as_secs_f64();
+        let completed = f64::from(std::mem::take(&mut state.completed));
+        state.sampled_at = now;
+        // While none may start, the rate is not known.
+        let was_open = std::mem::replace(&mut state.is_open, is_open);
+        if std::mem::take(&mut state.has_rejected) && elapsed > 0.0 && was_open {
+            let measured = completed / elapsed;
+            state.rate = (state.rate + (measured - state.rate) * SMOOTHING).max(RATE_MIN);
+        }
+        let limit = if delay > DELAY_TARGET { state.limit * 0.7 } else { state.limit * 1.1 };
+        state.limit = limit.max(LIMIT_MIN).min(state.limit_max);
+    }
+}
+
+impl Drop for HandshakePermit {
+    fn drop(&mut self) {
+        let mut state = self.0.lock();
+        state.in_progress -= 1;
+        state.completed += 1;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const INTERVAL: Duration = Duration::from_millis(125);
+
+    #[test]
+    fn an_edge_that_is_late_lets_fewer_in_at_once_and_gives_the_others_slots() {
+        let begun = Instant::now();
+        let limiter = HandshakeLimiter::new(1_000, begun);
+        let all: Vec<_> = (0..1_000).map(|_| limiter.try_acquire(begun).ok().unwrap()).collect();
+        assert_eq!(limiter.try_acquire(begun).err(), Some(RETRY_MIN));
+        drop(all);
+        let mut now = begun;
+        for _ in 0..20 {
+            now += INTERVAL;
+            limiter.sample(DELAY_TARGET * 2, true, now);
+        }
+        let mut held: Vec<_> = (0..128).map(|_| limiter.try_acquire(now).ok().unwrap()).collect();
+        // Ten start in each turn, and more want to.
+        for _ in 0..40 {
+            held.drain(..10);
+            held.extend((0..10).map_while(|_| limiter.try_acquire(now).ok()));
+            assert!(limiter.try_acquire(now).is_err());
+            now += INTERVAL;
+            limiter.sample(DELAY_TARGET * 2, true, now);
+        }
+        now += RETRY_MAX;
+        let waits: Vec<_> = (0..=80).map(|_| limiter.try_acquire(now).err().unwrap()).collect();
+        let second = waits[80] - waits[0];
+        assert!((second.as_secs_f64() - 1.0).abs() < 0.2, "80 in a second start: {second:?}");
+        assert!((0..10_000).all(|_| limiter.try_acquire(now).err().unwrap() <= RETRY_MAX));
+        for _ in 0..40 {
+            limiter.sample(Duration::ZERO, true, now);
+        }
+        held.extend((0..2_000).map_while(|_| limiter.try_acquire(now).ok()));
+        assert_eq!(held.len(), 1_000, "it is not late any more");
+        held.clear();
+        limiter.sample(DELAY_TARGET * 9, false, now);
+        assert!(limiter.try_acquire(now).is_err(), "new sessions are shed");
+        limiter.sample(DELAY_TARGET * 9, true, now);
+        assert!(limiter.try_acquire(now).is_ok());
+    }
+}

@@ -1,0 +1,111 @@
+//! Authentication: verifies tokens, rejects deleted bots and suspended users, prevents the replay of
+//! single-use credentials, and closes sessions whose credentials are revoked. The token formats are
+//! defined in the `auth` crate.
+
+mod bots;
+pub(crate) mod issuers;
+mod spent_tokens;
+mod suspension_poll;
+mod suspensions;
+mod used_tickets;
+
+use std::sync::Arc;
+
+use auth::{Claims, DevIssuer, Verifier};
+use wire::command::{Actor, Refusal};
+
+use crate::client::registry::Registry;
+use crate::client::{Session, TOKEN_WITHDRAWN};
+use crate::env::Env;
+use bots::Bots;
+use issuers::{Fetch, Issuers};
+use spent_tokens::SpentTokens;
+use suspensions::Suspensions;
+use used_tickets::UsedTickets;
+
+pub(crate) struct Auth {
+    env: Arc<Env>,
+    sessions: Arc<Registry>,
+    pub(crate) issuers: Issuers,
+    /// Issues development tokens in a local mesh.
+    pub(crate) dev_login: Option<DevIssuer>,
+    pub(crate) spent_tokens: SpentTokens,
+    pub(crate) used_tickets: UsedTickets,
+    bots: Arc<Bots>,
+    suspensions: Suspensions,
+}
+
+impl Auth {
+    /// Starts fetching the keys of the identity providers.
+    pub(crate) fn start(
+        env: &Arc<Env>,
+        sessions: &Arc<Registry>,
+        verifier: Arc<Verifier>,
+        fetch: Option<Fetch>,
+        dev_login: Option<DevIssuer>,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            env: env.clone(),
+            sessions: sessions.clone(),
+            issuers: Issuers::start(verifier, fetch, env.tasks.clone()),
+            dev_login,
+            spent_tokens: SpentTokens::default(),
+            used_tickets: UsedTickets::default(),
+            bots: Arc::new(Bots::new(env.world.clone(), env.mesh.clone())),
+            suspensions: Suspensions::default(),
+        })
+    }
+
+    pub(crate) fn verifier(&self) -> Arc<Verifier> {
+        self.issuers.verifier()
+    }
+
+    /// Rejects deleted bots and suspended users. Call it after the token and the zone are checked.
+    pub(crate) async fn check_account(self: &Arc<Self>, actor: &Actor) -> Result<(), Refusal> {
+        if actor.user.is_bot() {
+            Box::pin(self.bots.check(actor)).await?;
+        }
+        suspension_poll::check(self, &actor.tenant, &actor.user).await
+    }
+
+    /// If the session belongs to a bot, closes it when the bot is deleted.
+    pub(crate) fn watch_bot(&self, session: &Arc<Session>) {
+        if session.actor.user.is_bot() {
+            self.env
+                .tasks
+                .spawn_until_stop("bot", self.bots.clone().watch(Arc::downgrade(session)));
+        }
+    }
+
+    /// Closes a newly registered session if its user was suspended after [`Self::check_account`].
+    pub(crate) fn recheck_suspension(&self, session: &Session) {
+        if let Some(suspended) = self.suspensions.find(&session.actor.tenant) {
+            suspension_poll::end_if_suspended(&suspended, session);
+        }
+    }
+
+    /// Whenever keys change, closes the sessions whose key or issuer is gone.
+    pub(crate) async fn end_withdrawn_sessions(self: Arc<Self>) {
+        let mut changes = self.issuers.changes();
+        changes.mark_changed();
+        while changes.changed().await.is_ok() {
+            for session in self.sessions.all() {
+                // In this order: a session may have just shown a key that is newer than this round.
+                let signed_by = session.signed_by();
+                if !self.verifier().trusts(signed_by) {
+                    session.outbox.close(TOKEN_WITHDRAWN);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn evict_expired(&self, now_ms: u64) {
+        self.spent_tokens.evict_expired(now_ms);
+        self.used_tickets.evict_expired(now_ms);
+    }
+}
+
+pub(crate) fn actor_of(claims: &Claims) -> Actor {
+    let Claims { tenant, user, device, .. } = claims;
+    Actor { tenant: tenant.clone(), user: user.clone(), device: device.clone() }
+}

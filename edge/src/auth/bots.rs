@@ -1,0 +1,135 @@
+//! Keeps deleted bots out. A bot's token lasts for years, so the edge asks the service `hooks`
+//! whether the bot still exists.
+//!
+//! Unlike the check of suspensions, this fails closed: an outage must not revive a leaked token.
+
+use std::collections::HashMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use bytes::Bytes;
+use mesh::Mesh;
+use shard_client::calls;
+use tokio::time::{Instant, sleep, timeout};
+use topology::World;
+use wire::client::close;
+use wire::command::{Actor, Refusal};
+use wire::service::CallHead;
+use wire::{ErrorCode, TenantId, UserId};
+
+use crate::client::Session;
+use crate::outbox::Close;
+
+/// An answer counts so long before the service is asked again.
+const CHECK_INTERVAL: Duration = Duration::from_secs(2);
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// While the service is silent, a confirmed bot is admitted so long. It covers a failover.
+const GRACE: Duration = Duration::from_secs(300);
+const REVOKED: Close =
+    Close { code: close::TOKEN_EXPIRED, reason: "the bot's token no longer counts" };
+
+/// Its lock lets one request at a time ask the service.
+type Entry = Arc<tokio::sync::Mutex<BotStatus>>;
+
+pub(crate) struct Bots {
+    world: Arc<World>,
+    mesh: Mesh,
+    /// Only a signed token adds an entry, so the tenants' lists of bots bound it.
+    known: Mutex<HashMap<(TenantId, UserId), Entry>>,
+}
+
+#[derive(Default)]
+struct BotStatus {
+    checked_at: Option<Instant>,
+    confirmed: Option<Instant>,
+    is_deleted: bool,
+}
+
+impl Bots {
+    pub(crate) fn new(world: Arc<World>, mesh: Mesh) -> Self {
+        Self { world, mesh, known: Mutex::default() }
+    }
+
+    /// # Errors
+    /// `unauthenticated` for a deleted bot; `home_unavailable` when that cannot be ruled out.
+    pub(super) async fn check(&self, bot: &Actor) -> Result<(), Refusal> {
+        let key = (bot.tenant.clone(), bot.user.clone());
+        let entry = self
+            .known
+            .lock()
+            .unwrap_or_else(PoisonError::into_inner)
+            .entry(key)
+            .or_default()
+            .clone();
+        let mut known = entry.lock().await;
+        if known.checked_at.is_none_or(|checked_at| checked_at.elapsed() >= CHECK_INTERVAL) {
+            let exists = self.exists(bot).await;
+            known.note(exists, Instant::now());
+        }
+        known.verdict(Instant::now())
+    }
+
+    /// Closes a bot's session when its token would be refused. Ends with the session.
+    pub(super) async fn watch(self: Arc<Self>, session: Weak<Session>) {
+        loop {
+            sleep(CHECK_INTERVAL).await;
+            let Some(session) = session.upgrade() else { return };
+            if self.check(&session.actor).await.is_err() {
+                return session.outbox.close(REVOKED);
+            }
+        }
+    }
+
+    /// None: the service does not answer.
+    async fn exists(&self, bot: &Actor) -> Option<bool> {
+        // Not as the bot: it could fill its own slots at the service, and live on the grace.
+        let path = vec![bot.user.to_string()];
+        let head = CallHead { path, ..CallHead::new("hooks", "check_bot", bot.tenant.clone()) };
+        let call = Box::pin(calls::call(&self.world, &self.mesh, head, calls::body(Bytes::new())));
+        match timeout(CHECK_TIMEOUT, call).await.ok()? {
+            Ok(_) => Some(true),
+            Err(refusal) => (refusal.code == ErrorCode::Unauthenticated).then_some(false),
+        }
+    }
+}
+
+impl BotStatus {
+    fn note(&mut self, exists: Option<bool>, now: Instant) {
+        self.checked_at = Some(now);
+        if let Some(exists) = exists {
+            (self.confirmed, self.is_deleted) = (exists.then_some(now), !exists);
+        }
+    }
+
+    fn verdict(&self, now: Instant) -> Result<(), Refusal> {
+        if self.is_deleted {
+            Err(Refusal::new(ErrorCode::Unauthenticated, "this bot was deleted"))
+        } else if self.confirmed.is_some_and(|confirmed| now < confirmed + GRACE) {
+            Ok(())
+        } else {
+            Err(Refusal::new(ErrorCode::HomeUnavailable, "bots cannot be checked now; try again"))
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_outage_admits_only_bots_that_were_confirmed_shortly_before() {
+        let (mut known, mut now) = (BotStatus::default(), Instant::now());
+        for (exists, refusal) in [
+            (None, Some(ErrorCode::HomeUnavailable)),
+            (Some(true), None),
+            (None, None),
+            (None, Some(ErrorCode::HomeUnavailable)),
+            (Some(false), Some(ErrorCode::Unauthenticated)),
+            (None, Some(ErrorCode::Unauthenticated)),
+        ] {
+            now += GRACE / 2;
+            known.note(exists, now);
+            assert_eq!(known.verdict(now).err().map(|it| it.code), refusal);
+        }
+    }
+}

@@ -1,0 +1,212 @@
+//! Whose tokens this edge takes now. Operators change that by a reload, and identity providers by
+//! rotating their keys. One task for each discovered provider keeps its keys fresh, by the rules of
+//! [`auth::discovery`].
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use auth::discovery::{DAY, FETCH_TIMEOUT, Metadata, Schedule, WAIT, origin};
+use auth::{AuthError, Claims, Jwks, Verifier};
+use futures_util::future::BoxFuture;
+use tasks::Tasks;
+use tasks::clock::unix_ms;
+use tokio::sync::watch;
+use tokio::time::{Instant, timeout};
+use tokio_util::sync::CancellationToken;
+
+/// Gets the document at a URL. It follows no redirect, and reads at most
+/// [`auth::discovery::DOCUMENT_BYTES`].
+pub type Fetch = fn(String) -> BoxFuture<'static, Result<Document, FetchError>>;
+
+/// Why there is no document, for the log.
+pub type FetchError = Box<dyn std::error::Error + Send + Sync>;
+
+/// What a provider has answered with 200.
+pub struct Document {
+    /// Its JSON.
+    pub body: String,
+    /// That header; empty if there is none.
+    pub cache_control: String,
+}
+
+/// See the module.
+pub(crate) struct Issuers {
+    verifier: watch::Sender<Arc<Verifier>>,
+    discovered: Mutex<BTreeMap<String, Arc<Provider>>>,
+    fetch: Option<Fetch>,
+    tasks: Tasks,
+}
+
+/// An issuer whose keys are fetched.
+struct Provider {
+    issuer: String,
+    fetch: Fetch,
+    started: Instant,
+    schedule: Mutex<Schedule>,
+    metadata: Mutex<Option<(Metadata, Instant)>>,
+    /// Whoever sets it starts a fetch. The task clears it when that has ended.
+    is_fetching: watch::Sender<bool>,
+    /// By a reload.
+    removed: CancellationToken,
+}
+
+impl Issuers {
+    pub(crate) fn start(verifier: Arc<Verifier>, fetch: Option<Fetch>, tasks: Tasks) -> Self {
+        let verifier = watch::Sender::new(verifier);
+        let issuers = Self { verifier, discovered: Mutex::default(), fetch, tasks };
+        issuers.discover();
+        issuers
+    }
+
+    pub(crate) fn verifier(&self) -> Arc<Verifier> {
+        self.verifier.borrow().clone()
+    }
+
+    /// Tells of each later change of issuers or keys.
+    pub(crate) fn changes(&self) -> watch::Receiver<Arc<Verifier>> {
+        self.verifier.subscribe()
+    }
+
+    /// Takes the issuers of a reload, and fetches their keys anew.
+    pub(crate) fn replace(&self, mut replacement: Arc<Verifier>) {
+        self.verifier.send_modify(|verifier| {
+            Arc::make_mut(&mut replacement).inherit_fetched(verifier);
+            *verifier = replacement;
+        });
+        self.discover();
+    }
+
+    /// Checks a token. If its key is unknown, waits for a fetch, [`WAIT`] at most. Cancel safe.
+    pub(crate) async fn verify(
+        &self,
+        token: &str,
+        check: fn(&Verifier, &str, u64) -> Result<Claims, AuthError>,
+    ) -> Result<Claims, AuthError> {
+        let checked = check(&self.verifier(), token, unix_ms());
+        let Err(error @ (AuthError::Key | AuthError::KeysUnavailable)) = checked else {
+            return checked;
+        };
+        let issuer = auth::verifier::claimed_issuer(token).ok_or(error)?;
+        let provider = lock(&self.discovered).get(&issuer).cloned().ok_or(error)?;
+        timeout(WAIT, provider.demand()).await.map_err(|_| AuthError::KeysUnavailable)?;
+        check(&self.verifier(), token, unix_ms())
+    }
+
+    /// Where pages get the tokens of an issuer, if discovery has told.
+    pub(crate) fn token_origin(&self, issuer: &str) -> Option<String> {
+        let provider = lock(&self.discovered).get(issuer)?.clone();
+        origin(lock(&provider.metadata).as_ref()?.0.token_endpoint.as_ref()?)
+    }
+
+    fn discover(&self) {
+        let Some(fetch) = self.fetch else { return };
+        let mut discovered = lock(&self.discovered);
+        let mut previous = std::mem::take(&mut *discovered);
+        for issuer in self.verifier().discovered() {
+            let provider = previous.remove(&issuer).unwrap_or_else(|| self.spawn(&issuer, fetch));
+            provider.is_fetching.send_replace(true);
+            discovered.insert(issuer, provider);
+        }
+        previous.values().for_each(|provider| provider.removed.cancel());
+    }
+
+    fn spawn(&self, issuer: &str, fetch: Fetch) -> Arc<Provider> {
+        let provider = Arc::new(Provider {
+            issuer: issuer.to_owned(),
+            fetch,
+            started: Instant::now(),
+            schedule: Mutex::default(),
+            metadata: Mutex::default(),
+            is_fetching: watch::Sender::new(false),
+            removed: CancellationToken::new(),
+        });
+        let (own, verifier) = (provider.clone(), self.verifier.clone());
+        self.tasks.spawn_until_stop("issuer", async move {
+            own.removed.run_until_cancelled(own.run(&verifier)).await;
+        });
+        provider
+    }
+}
+
+impl Provider {
+    /// Waits for the fetch under way, or for a new one if the schedule allows it.
+    async fn demand(&self) {
+        if !*self.is_fetching.borrow() && lock(&self.schedule).demand(self.started.elapsed()) {
+            self.is_fetching.send_replace(true);
+        }
+        _ = self.is_fetching.subscribe().wait_for(|is_fetching| !is_fetching).await;
+    }
+
+    async fn run(&self, verifier: &watch::Sender<Arc<Verifier>>) {
+        let (mut fetching, mut pause) = (self.is_fetching.subscribe(), DAY);
+        loop {
+            _ = timeout(pause, fetching.wait_for(|is_fetching| *is_fetching)).await;
+            self.is_fetching.send_replace(true);
+            pause = self.refresh(verifier).await;
+            self.is_fetching.send_replace(false);
+        }
+    }
+
+    /// Returns the pause before the next time.
+    async fn refresh(&self, verifier: &watch::Sender<Arc<Verifier>>) -> Duration {
+        let (issuer, fetched) = (&self.issuer, self.fetch_keys().await);
+        let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
+        metrics::counter!("hearth_edge_key_fetches_total", "outcome" => outcome).increment(1);
+        // Most fetches bring the same keys, and then no session needs a look.
+        let set =
+            |keys| verifier.send_if_modified(|it| Arc::make_mut(it).set_fetched(issuer, keys));
+        let (mut schedule, now) = (lock(&self.schedule), self.started.elapsed());
+        match fetched {
+            // Its old keys are withdrawn, and clients are asked to come again.
+            Ok((keys, _)) if keys.is_empty() => {
+                tracing::warn!(
+                    issuer,
+                    "an identity provider has no EdDSA, ES256 or RS256 key, retrying"
+                );
+                set(None);
+                schedule.failed(rand::random())
+            }
+            Ok((keys, cache_control)) => {
+                set(Some(keys));
+                schedule.succeeded(now, &cache_control)
+            }
+            Err(error) => {
+                tracing::warn!(issuer, %error, "cannot fetch the keys of an identity provider, retrying; known keys last a day");
+                if schedule.is_expired(now) {
+                    set(None);
+                }
+                schedule.failed(rand::random())
+            }
+        }
+    }
+
+    async fn fetch_keys(&self) -> Result<(Jwks, String), FetchError> {
+        let issuer = &self.issuer;
+        let known = lock(&self.metadata).clone().filter(|(_, read)| read.elapsed() < DAY);
+        // After a failure the keys may have moved.
+        let metadata = match known.filter(|_| !lock(&self.schedule).has_failed()) {
+            Some((metadata, _)) => metadata,
+            None => {
+                let document = self.get(Metadata::url(issuer)?).await?;
+                let metadata = Metadata::parse(issuer, &document.body)?;
+                *lock(&self.metadata) = Some((metadata.clone(), Instant::now()));
+                metadata
+            }
+        };
+        let Document { body, cache_control } = self.get(metadata.jwks_uri).await?;
+        let (keys, skipped) = Jwks::parse_published(&body)?;
+        if let Some(first) = skipped.first() {
+            tracing::warn!(issuer, keys = skipped.len(), %first, "skipping unusable keys of an identity provider");
+        }
+        Ok((keys, cache_control))
+    }
+
+    async fn get(&self, url: String) -> Result<Document, FetchError> {
+        timeout(FETCH_TIMEOUT, (self.fetch)(url)).await?
+    }
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}

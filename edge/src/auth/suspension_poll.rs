@@ -1,0 +1,122 @@
+//! Keeps suspended users out. The edge polls the moderation service for the list of each tenant that
+//! it serves now, and holds it in memory only. Only a tenant's first requests wait for it.
+//!
+//! While the service does not answer, the last list counts. Without any list everybody is admitted.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use http::StatusCode;
+use shard_client::calls;
+use tasks::clock::unix_ms;
+use wire::client::close;
+use wire::command::Refusal;
+use wire::service::CallHead;
+use wire::{TenantId, UserId};
+
+use super::Auth;
+use super::suspensions::{List, TenantSuspensions};
+use crate::client::Session;
+use crate::outbox::Close;
+use crate::outbox::frame::{self, Echo};
+use crate::problem::internal;
+
+const SERVICE: &str = "moderation";
+const POLL_INTERVAL: Duration = Duration::from_secs(2);
+const POLL_TIMEOUT: Duration = Duration::from_secs(15);
+/// A tenant's first requests wait so long for the list.
+const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
+/// One of so many polls reads the whole list: its writer may have died before it changed the version.
+/// A tenant without a request or a session during a round is forgotten.
+const POLLS_PER_ROUND: usize = 150;
+/// A full table, and the commas between its entries.
+const LIST_BYTES_MAX: usize = 17 * 1024 * 1024;
+const SUSPENDED: Close = Close { code: close::SESSION_MOVED, reason: "the user is suspended" };
+
+/// Checks a user whose token and zone are good.
+///
+/// # Errors
+/// `forbidden`, with the moderator's reason.
+pub(super) async fn check(
+    auth: &Arc<Auth>,
+    tenant: &TenantId,
+    user: &UserId,
+) -> Result<(), Refusal> {
+    let suspended = auth.suspensions.find(tenant).unwrap_or_else(|| begin(auth, tenant));
+    if !suspended.first_poll.initialized() && calls::is_offered(&auth.env.mesh, SERVICE) {
+        let first = || Box::pin(poll(auth, tenant, &suspended, None, FIRST_TIMEOUT));
+        suspended.first_poll.get_or_init(first).await;
+    }
+    suspended.check(user, unix_ms())
+}
+
+fn begin(auth: &Arc<Auth>, tenant: &TenantId) -> Arc<TenantSuspensions> {
+    auth.suspensions.add(tenant, |suspended| {
+        auth.env
+            .tasks
+            .spawn_until_stop("suspensions", run(auth.clone(), tenant.clone(), suspended));
+    })
+}
+
+async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions>) {
+    loop {
+        for round in 0..POLLS_PER_ROUND {
+            tokio::time::sleep(POLL_INTERVAL).await;
+            if calls::is_offered(&auth.env.mesh, SERVICE) {
+                let known = (round > 0).then(|| suspended.version());
+                Box::pin(poll(&auth, &tenant, &suspended, known, POLL_TIMEOUT)).await;
+                // A request may have set it.
+                _ = suspended.first_poll.set(());
+            }
+        }
+        let has_session = auth.sessions.all().iter().any(|it| it.actor.tenant == tenant);
+        if !has_session && auth.suspensions.forget_if_unused(&tenant) {
+            return;
+        }
+    }
+}
+
+async fn poll(
+    auth: &Auth,
+    tenant: &TenantId,
+    suspended: &TenantSuspensions,
+    known: Option<u64>,
+    timeout: Duration,
+) {
+    let Ok(Ok(fetched)) = tokio::time::timeout(timeout, fetch(auth, tenant, known)).await else {
+        metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
+        tracing::debug!(%tenant, "suspensions cannot be read, the last list counts");
+        return;
+    };
+    if fetched.is_some_and(|list| suspended.replace(list)) {
+        let sessions = auth.sessions.all();
+        let of_tenant = sessions.iter().filter(|session| session.actor.tenant == *tenant);
+        of_tenant.for_each(|session| end_if_suspended(suspended, session));
+    }
+}
+
+/// A session that closes reads no more frames, so a send needs no check of its own.
+pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session) {
+    if let Err(refusal) = suspended.check(&session.actor.user, unix_ms()) {
+        session.outbox.answer(frame::error(Echo::default(), refusal));
+        session.outbox.close(SUSPENDED);
+    }
+}
+
+/// None: the list still has the version `known`.
+async fn fetch(
+    auth: &Auth,
+    tenant: &TenantId,
+    known: Option<u64>,
+) -> Result<Option<List>, Refusal> {
+    let query = known.map(|version| format!("known={version}")).unwrap_or_default();
+    let head = CallHead { query, ..CallHead::new(SERVICE, "poll_suspensions", tenant.clone()) };
+    let body = calls::body(Bytes::new());
+    let mut response = calls::call(&auth.env.world, &auth.env.mesh, head, body).await?;
+    if response.status == StatusCode::NO_CONTENT {
+        return Ok(None);
+    }
+    let list = calls::read(&mut response.body, LIST_BYTES_MAX).await?;
+    serde_json::from_slice(&list).map_err(|_| internal())
+}

@@ -1,0 +1,92 @@
+//! The edge's copies of its tenants' lists of suspended users.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, PoisonError, RwLock};
+
+use serde::Deserialize;
+use tokio::sync::OnceCell;
+use wire::command::Refusal;
+use wire::{ErrorCode, TenantId, UserId};
+
+/// By tenant. Each has one task that polls it.
+#[derive(Default)]
+pub(crate) struct Suspensions(RwLock<HashMap<TenantId, Arc<TenantSuspensions>>>);
+
+#[derive(Default)]
+pub(super) struct TenantSuspensions {
+    list: RwLock<List>,
+    /// Set when the first poll has ended, with or without a list.
+    pub(super) first_poll: OnceCell<()>,
+    is_used: AtomicBool,
+}
+
+/// As the moderation service sends it.
+#[derive(Default, Deserialize)]
+pub(super) struct List {
+    version: u64,
+    users: HashMap<UserId, Suspension>,
+}
+
+#[derive(Deserialize)]
+struct Suspension {
+    reason: String,
+    until_ms: Option<u64>,
+}
+
+impl Suspensions {
+    /// Marks it as used.
+    pub(super) fn find(&self, tenant: &TenantId) -> Option<Arc<TenantSuspensions>> {
+        let tenants = self.0.read().unwrap_or_else(PoisonError::into_inner);
+        let suspended = tenants.get(tenant)?;
+        suspended.is_used.store(true, Ordering::Relaxed);
+        Some(suspended.clone())
+    }
+
+    /// Calls `start` unless another request has added the tenant first.
+    pub(super) fn add(
+        &self,
+        tenant: &TenantId,
+        start: impl FnOnce(Arc<TenantSuspensions>),
+    ) -> Arc<TenantSuspensions> {
+        let mut tenants = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let suspended = tenants.entry(tenant.clone()).or_insert_with(|| {
+            let suspended = Arc::<TenantSuspensions>::default();
+            start(suspended.clone());
+            suspended
+        });
+        suspended.clone()
+    }
+
+    /// Forgets a tenant that was not used since the last call, and says whether it did.
+    pub(super) fn forget_if_unused(&self, tenant: &TenantId) -> bool {
+        let mut tenants = self.0.write().unwrap_or_else(PoisonError::into_inner);
+        let is_used =
+            tenants.get(tenant).is_some_and(|it| it.is_used.swap(false, Ordering::Relaxed));
+        !is_used && tenants.remove(tenant).is_some()
+    }
+}
+
+impl TenantSuspensions {
+    pub(super) fn version(&self) -> u64 {
+        self.list.read().unwrap_or_else(PoisonError::into_inner).version
+    }
+
+    /// Returns whether the new list names anybody.
+    pub(super) fn replace(&self, list: List) -> bool {
+        let has_users = !list.users.is_empty();
+        *self.list.write().unwrap_or_else(PoisonError::into_inner) = list;
+        has_users
+    }
+
+    /// A timed suspension ends here, without a poll.
+    pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
+        let list = self.list.read().unwrap_or_else(PoisonError::into_inner);
+        match list.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {
+            Some(Suspension { reason, .. }) => {
+                Err(Refusal::new(ErrorCode::Forbidden, format!("you are suspended: {reason}")))
+            }
+            None => Ok(()),
+        }
+    }
+}

@@ -1,0 +1,122 @@
+//! What a session misses, and what of a page is for it.
+
+use wire::command::Answer;
+
+/// What a session misses, and others may miss, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Gap {
+    /// Messages after this `seq`, as they were at this `ver` or later.
+    Messages { after: u64, at_ver: u64 },
+    /// Changes after this `ver`.
+    Changes { after: u64 },
+}
+
+/// What a page has for a session.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Part {
+    Some(Answer),
+    /// A newer one may have something.
+    NotYet,
+    /// The page ends too early, however new it is.
+    Never,
+}
+
+impl Gap {
+    /// At most `limit` of it. `is_fresh`: the home has answered, just now.
+    pub(super) fn part_of(self, page: &Answer, limit: u16, is_fresh: bool) -> Part {
+        let limit = usize::from(limit);
+        match (self, page) {
+            (Self::Changes { after }, Answer::Changes { changes, head_ver }) => {
+                let later = changes.iter().filter(|delivery| delivery.change.ver > after);
+                let part: Vec<_> = later.take(limit).cloned().collect();
+                let is_short = !changes.is_empty() && *head_ver > after;
+                match (part.is_empty(), is_fresh) {
+                    (true, false) => Part::NotYet,
+                    (true, true) if is_short => Part::Never,
+                    _ => Part::Some(Answer::Changes { changes: part, head_ver: *head_ver }),
+                }
+            }
+            (
+                Self::Messages { after, at_ver },
+                Answer::History { messages, head_seq, head_ver, has_more, .. },
+            ) => {
+                if *head_ver < at_ver {
+                    return Part::NotYet;
+                }
+                let seq = |change: &wire::change::Change| {
+                    change.event.message().map_or(0, |message| message.seq)
+                };
+                let later = messages.iter().filter(|change| seq(change) > after);
+                let mut messages: Vec<_> = later.take(limit + 1).cloned().collect();
+                if messages.is_empty() && *has_more {
+                    return Part::Never;
+                }
+                let has_more = *has_more || messages.len() > limit;
+                messages.truncate(limit);
+                let (head_seq, head_ver) = (*head_seq, *head_ver);
+                Part::Some(Answer::History {
+                    messages,
+                    head_seq,
+                    head_ver,
+                    has_more,
+                    notes: Vec::new(),
+                })
+            }
+            _ => Part::Never,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::change::{Change, Event};
+    use wire::codec::Unknown;
+    use wire::command::Delivery;
+    use wire::{ConversationId, ConversationKind, Durability, Epoch, RegionId, ShardId, ZoneId};
+
+    use super::*;
+
+    /// A page of these changes, while the conversation was at `head_ver`.
+    fn page(vers: std::ops::RangeInclusive<u64>, head_ver: u64) -> Answer {
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
+        let change = |ver| {
+            let event = Event::Unknown(Unknown::new(9_999, Vec::new()));
+            let change = Change { conversation, ver, epoch: Epoch(1), ts_ms: 0, event };
+            Delivery { change: change.into(), view: None }
+        };
+        Answer::Changes { changes: vers.map(change).collect(), head_ver }
+    }
+
+    #[test]
+    fn a_session_gets_what_it_misses_of_a_page_and_no_more_than_it_asked_for() {
+        let gap = Gap::Changes { after: 57 };
+        assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::Some(page(58..=70, 70)));
+        assert_eq!(gap.part_of(&page(51..=70, 70), 2, true), Part::Some(page(58..=59, 70)));
+    }
+
+    #[test]
+    fn a_page_that_ends_before_what_is_missing_is_asked_for_again_unless_it_is_new() {
+        let gap = Gap::Changes { after: 70 };
+        assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::NotYet);
+        assert_eq!(gap.part_of(&page(51..=60, 80), 100, true), Part::Never, "cut by its size");
+        let nothing = Answer::Changes { changes: Vec::new(), head_ver: 70 };
+        assert_eq!(gap.part_of(&page(51..=70, 70), 100, true), Part::Some(nothing));
+    }
+
+    #[test]
+    fn messages_are_as_they_were_when_the_session_was_paused_or_later() {
+        let read = |head_ver, has_more| Answer::History {
+            messages: Vec::new(),
+            head_seq: 9,
+            head_ver,
+            has_more,
+            notes: Vec::new(),
+        };
+        let gap = Gap::Messages { after: 9, at_ver: 12 };
+        assert_eq!(gap.part_of(&read(11, false), 100, false), Part::NotYet, "an edit is missing");
+        assert_eq!(gap.part_of(&read(12, false), 100, false), Part::Some(read(12, false)));
+        assert_eq!(gap.part_of(&read(12, true), 100, true), Part::Never);
+    }
+}

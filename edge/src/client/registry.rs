@@ -1,0 +1,59 @@
+//! All sessions of this edge: to look at their clocks, to drain them, to count them.
+
+use std::collections::HashMap;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+
+use super::Session;
+
+/// Parts that the sessions are spread over, each with its own lock.
+pub(crate) const SHARDS: usize = 32;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Registry {
+    shards: [Mutex<HashMap<u64, Arc<Session>>>; SHARDS],
+    count: AtomicUsize,
+}
+
+impl Registry {
+    fn shard(&self, at: usize) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
+        self.shards[at % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    pub(crate) fn insert(&self, session: &Arc<Session>) {
+        self.shard(session.number as usize).insert(session.number, session.clone());
+        self.count.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn remove(&self, session: &Session) {
+        if self.shard(session.number as usize).remove(&session.number).is_some() {
+            self.count.fetch_sub(1, Ordering::Relaxed);
+        }
+    }
+
+    /// A part of them: another one in each turn, and all in 32 turns.
+    pub(crate) fn shard_sessions(&self, turn: usize) -> Vec<Arc<Session>> {
+        self.shard(turn).values().cloned().collect()
+    }
+
+    /// Calls `visit` on each session of one shard of the registry, holding that shard's lock.
+    pub(crate) fn for_each_in(&self, at: usize, visit: impl FnMut(&Arc<Session>)) {
+        self.shard(at).values().for_each(visit);
+    }
+
+    /// The session with this number, while it is open.
+    pub(crate) fn find(&self, number: u64) -> Option<Arc<Session>> {
+        self.shard(number as usize).get(&number).cloned()
+    }
+
+    /// How many there are.
+    pub(crate) fn len(&self) -> usize {
+        self.count.load(Ordering::Relaxed)
+    }
+
+    /// All of them now.
+    pub(crate) fn all(&self) -> Vec<Arc<Session>> {
+        (0..SHARDS).flat_map(|at| self.shard(at).values().cloned().collect::<Vec<_>>()).collect()
+    }
+}

@@ -1,0 +1,53 @@
+//! Keeps the order of a session's sends to one conversation while attachments are resolved.
+//!
+//! A conversation has a queue only from a send with attachments until the queue runs empty. The
+//! session's limit of open requests bounds the queues.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+
+use wire::ConversationId;
+use wire::command::{Answer, Refusal, UserCommand};
+
+/// A command, and the taker of its answer.
+pub(crate) type QueuedCommand = (UserCommand, Box<dyn FnOnce(Result<Answer, Refusal>) + Send>);
+
+#[derive(Default)]
+pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, VecDeque<QueuedCommand>>>);
+
+impl SendQueues {
+    /// Gives the command back when it need not wait. Calls `drain` when it opens a queue.
+    pub(crate) fn push(
+        &self,
+        conversation: ConversationId,
+        queued: QueuedCommand,
+        drain: impl FnOnce(),
+    ) -> Option<QueuedCommand> {
+        let mut queues = self.queues();
+        if let Some(queue) = queues.get_mut(&conversation) {
+            queue.push_back(queued);
+            return None;
+        }
+        if !matches!(&queued.0, UserCommand::Send(draft) if !draft.attachments.is_empty()) {
+            return Some(queued);
+        }
+        queues.insert(conversation, [queued].into());
+        drop(queues);
+        drain();
+        None
+    }
+
+    /// The next command. None closes the queue, so pass each command on before the next call.
+    pub(crate) fn pop(&self, conversation: &ConversationId) -> Option<QueuedCommand> {
+        let mut queues = self.queues();
+        let next = queues.get_mut(conversation)?.pop_front();
+        if next.is_none() {
+            queues.remove(conversation);
+        }
+        next
+    }
+
+    fn queues(&self) -> MutexGuard<'_, BTreeMap<ConversationId, VecDeque<QueuedCommand>>> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

@@ -1,0 +1,53 @@
+use wire::ConversationId;
+use wire::limits::TYPING_INTERVAL_MS;
+
+/// When a session last said that its user writes, and where.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Typing(Option<(ConversationId, u64)>);
+
+impl Typing {
+    /// Whether it is news: writing is told once in a while, and that it has ended once.
+    pub(crate) fn should_forward(
+        &mut self,
+        conversation: ConversationId,
+        active: bool,
+        now_ms: u64,
+    ) -> bool {
+        let last = self.0.filter(|(last, _)| *last == conversation).map(|(_, at)| at);
+        self.0 = if active { Some((conversation, now_ms)) } else { None };
+        match (last, active) {
+            (Some(at), true) if now_ms.saturating_sub(at) < TYPING_INTERVAL_MS => {
+                self.0 = Some((conversation, at));
+                false
+            }
+            (last, active) => active || last.is_some(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
+
+    use super::*;
+
+    fn conversation(n: u8) -> ConversationId {
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        ConversationId { kind: ConversationKind::Group, shard, unique: [n; 16] }
+    }
+
+    #[test]
+    fn writing_is_told_every_two_seconds_and_its_end_once() {
+        let mut typing = Typing::default();
+        let mut should_forward = |n, active, at| typing.should_forward(conversation(n), active, at);
+        assert!(!should_forward(1, false, 0), "nothing has begun");
+        assert!(should_forward(1, true, 0));
+        assert!(!should_forward(1, true, 1_999));
+        assert!(should_forward(1, true, 2_000));
+        assert!(should_forward(2, true, 2_001), "another conversation");
+        assert!(should_forward(2, false, 2_002));
+        assert!(!should_forward(2, false, 2_003));
+        assert!(should_forward(2, true, 2_004));
+    }
+}

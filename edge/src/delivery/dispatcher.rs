@@ -1,0 +1,176 @@
+//! Connects the per-shard [`Interest`] to the route below and to the sessions above.
+
+use std::sync::{Arc, OnceLock, Weak};
+
+use conversation::delivery::StartAt;
+use shard_client::OwnerView;
+use tokio::sync::watch;
+use wire::command::{Answer, Delivery, Query, Refusal};
+use wire::signal::Signalled;
+use wire::{ConversationId, UserId};
+
+use super::Interest;
+use super::effects::{Backfill, Effects, Hole};
+use super::encoder::EventEncoder;
+use super::recipient::AttachGuard;
+use crate::admission::shedding::Shedding;
+use crate::client::Session;
+use crate::env::Env;
+use crate::outbox::Bound;
+use crate::outbox::memory::Memory;
+use crate::route::feed::{Feed, Watches as _};
+use crate::route::{OwnerRequest, Route};
+
+/// Changes asked for at once to fill a hole.
+const HOLE_CHANGES: u16 = 200;
+
+/// Receives the results of delivery that concern higher layers. It is called without any lock held.
+pub(crate) trait Observer: Send + Sync {
+    /// A session was taken off the live feed of a conversation and must be caught up from history.
+    fn backfill_needed(&self, backfill: Backfill);
+
+    /// A session has a direct conversation with `user`.
+    fn direct_peer(&self, session: &Arc<Session>, user: UserId);
+
+    /// The privacy settings of a session's user were loaded or have changed.
+    fn settings_read(&self, session: &Session);
+}
+
+/// The handle of the delivery layer.
+pub(crate) struct Dispatcher {
+    pub(crate) route: Arc<Route<Self>>,
+    pub(crate) encoder: EventEncoder,
+    /// The memory budget of all outboxes.
+    pub(crate) outboxes: Arc<Memory>,
+    bound: Bound,
+    observer: OnceLock<Weak<dyn Observer>>,
+}
+
+impl Dispatcher {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        owners: watch::Receiver<Arc<OwnerView>>,
+        shedding: &Arc<Shedding>,
+    ) -> Arc<Self> {
+        Arc::new_cyclic(|feed| {
+            let route = Route::new(env.clone(), owners, shedding.clone(), feed.clone());
+            let outboxes = Memory::new(env.limits.outbox_memory_bytes, shedding.clone());
+            let encoder =
+                EventEncoder::new(env.world.clone(), route.homes.clone(), outboxes.clone());
+            Self {
+                route,
+                encoder,
+                outboxes,
+                bound: Bound::new(&env.limits),
+                observer: OnceLock::new(),
+            }
+        })
+    }
+
+    /// Sets the observer. Later calls have no effect.
+    pub(crate) fn set_observer(&self, observer: Weak<dyn Observer>) {
+        _ = self.observer.set(observer);
+    }
+
+    pub(super) fn notify(&self, notify: impl FnOnce(&dyn Observer)) {
+        if let Some(observer) = self.observer.get().and_then(Weak::upgrade) {
+            notify(&*observer);
+        }
+    }
+
+    /// A session is to get the events of a conversation. `guard` is dropped when it does, or may
+    /// not.
+    pub(crate) fn attach(
+        self: &Arc<Self>,
+        session: &Arc<Session>,
+        conversation: ConversationId,
+        from: StartAt,
+        guard: Option<AttachGuard>,
+    ) {
+        let mut effects = self.effects();
+        self.route.interest(&conversation, |interest| {
+            interest.attach(session, conversation, from, guard, &mut effects);
+        });
+        self.apply(effects);
+    }
+
+    /// Changes after `ver` that the feed has left out.
+    fn fill_hole(self: &Arc<Self>, hole: Hole) {
+        let query = Query::Changes { after_ver: hole.after_ver, limit: HOLE_CHANGES };
+        // The route keeps what is not answered, so the answer must not keep the route.
+        let dispatcher = Arc::downgrade(self);
+        let reply = Box::new(move |result| {
+            if let Some(dispatcher) = dispatcher.upgrade() {
+                dispatcher.hole_answered(hole, result);
+            }
+        });
+        self.route.submit(hole.conversation, OwnerRequest::Query(None, query), reply);
+    }
+
+    fn hole_answered(self: &Arc<Self>, hole: Hole, result: Result<Answer, Refusal>) {
+        let changes = match result {
+            Ok(Answer::Changes { changes, .. }) => changes,
+            Ok(_) | Err(_) => Vec::new(),
+        };
+        let mut effects = self.effects();
+        self.route.interest(&hole.conversation, |interest| {
+            interest.hole_answered(hole, changes, &self.encoder, &mut effects);
+        });
+        self.apply(effects);
+    }
+}
+
+impl Feed for Dispatcher {
+    type Watches = Interest;
+    type Effects = Effects;
+
+    fn effects(&self) -> Effects {
+        Effects::new(self.bound)
+    }
+
+    fn watch_answered(
+        interest: &mut Interest,
+        rid: u64,
+        result: Result<Answer, Refusal>,
+        effects: &mut Effects,
+    ) {
+        interest.watching(rid, result, effects);
+    }
+
+    fn deliver(&self, interest: &mut Interest, delivery: Delivery, effects: &mut Effects) {
+        interest.delivered(delivery, &self.encoder, effects);
+    }
+
+    fn signal(interest: &mut Interest, signalled: Signalled, effects: &mut Effects) {
+        interest.signal(signalled, effects);
+    }
+
+    fn apply(self: &Arc<Self>, effects: Effects) {
+        let Effects { backfills, joins, holes, direct_peers, settings, own_signals, bound } =
+            effects;
+        for (tenant, signalled) in own_signals {
+            if let Some(own) = self.route.env.world.user_stream_id(&tenant, &signalled.user) {
+                self.route.interest(&own, |interest| interest.signal_to(&own, &signalled, bound));
+            }
+        }
+        for session in settings {
+            self.read_settings(&session, None);
+        }
+        for (session, user) in direct_peers {
+            self.notify(|observer| observer.direct_peer(&session, user));
+        }
+        for (session, conversation, at_ver) in joins {
+            let from = StartAt::After(at_ver.saturating_sub(1));
+            self.attach(&session, conversation, from, None);
+            // The user knows already that they are in.
+            self.route
+                .interest(&conversation, |interest| interest.note_shown(&conversation, at_ver));
+        }
+        for backfill in backfills {
+            self.notify(|observer| observer.backfill_needed(backfill));
+        }
+        for hole in holes {
+            self.fill_hole(hole);
+        }
+    }
+}

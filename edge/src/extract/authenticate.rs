@@ -1,0 +1,116 @@
+//! Authenticates and admits an HTTP request. Handlers call this before they parse anything else.
+
+use std::net::IpAddr;
+use std::sync::Arc;
+
+use http::header::{AUTHORIZATION, SEC_WEBSOCKET_PROTOCOL};
+use http::{Extensions, HeaderMap};
+use wire::client::TOKEN_SUBPROTOCOL_PREFIX;
+
+use crate::admission::addresses::LimitExceeded;
+use crate::admission::connections::Connection;
+use crate::admission::{Endpoint, too_many_unauthenticated};
+use crate::auth::actor_of;
+use crate::problem::Refused;
+use crate::shared::Shared;
+
+/// Request extension: the client connected directly from a loopback address.
+#[derive(Clone, Copy)]
+pub(crate) struct FromLoopback;
+
+/// Request extension: the client address in the `X-Forwarded-For` header of a trusted proxy, or
+/// `None` if the header is malformed.
+#[derive(Clone, Copy)]
+pub(crate) struct ForwardedFor(pub(crate) Option<IpAddr>);
+
+/// Checks the token of a request, then whether this edge may serve its tenant, then whether it
+/// serves anyone, then the user's standing. A connection with a good token keeps its place.
+///
+/// # Errors
+/// What to answer.
+pub(crate) async fn authenticate(
+    shared: &Arc<Shared>,
+    endpoint: Endpoint,
+    headers: &HeaderMap,
+    extensions: &Extensions,
+) -> Result<auth::Claims, Refused> {
+    // On a connection that many share each request is an arrival.
+    let address = forwarded_for(extensions)?;
+    let unauthenticated = address
+        .map(|address| shared.admission.addresses.track_unauthenticated(address))
+        .transpose();
+    let unauthenticated = unauthenticated.map_err(|LimitExceeded| too_many_unauthenticated())?;
+    let token = token(headers, endpoint).unwrap_or_default();
+    let check = match endpoint {
+        Endpoint::Stream => auth::Verifier::verify_any,
+        Endpoint::Api => auth::Verifier::verify_identity,
+    };
+    let claims = shared.auth.issuers.verify(token, check).await.map_err(|error| {
+        metrics::counter!("hearth_edge_refused_total", "code" => error.code().as_str())
+            .increment(1);
+        let refused = Refused::new(error.code(), error.to_string());
+        if error == auth::AuthError::KeysUnavailable {
+            refused.retry_after_ms(2_000)
+        } else {
+            refused
+        }
+    })?;
+    if let Some(unauthenticated) = unauthenticated {
+        unauthenticated.mark_authenticated();
+    }
+    mark_authenticated(extensions);
+    let actor = actor_of(&claims);
+    shared.admission.admit(&actor, endpoint)?;
+    shared.auth.check_account(&actor).await?;
+    Ok(claims)
+}
+
+/// The request's connection is a stranger's no longer.
+pub(crate) fn mark_authenticated(extensions: &Extensions) {
+    if let Some(connection) = extensions.get::<Arc<Connection>>() {
+        connection.mark_authenticated();
+    }
+}
+
+/// The token of a request: as Bearer or, for a stream, as a subprotocol. Never from the URL.
+pub(crate) fn token(headers: &HeaderMap, endpoint: Endpoint) -> Option<&str> {
+    let bearer =
+        headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).and_then(|value| {
+            let (scheme, token) = value.split_once(' ')?;
+            scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+        });
+    let offered =
+        || subprotocols(headers).find_map(|name| name.strip_prefix(TOKEN_SUBPROTOCOL_PREFIX));
+    bearer.or_else(|| if endpoint == Endpoint::Stream { offered() } else { None })
+}
+
+pub(crate) fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
+    let values =
+        headers.get_all(SEC_WEBSOCKET_PROTOCOL).iter().filter_map(|value| value.to_str().ok());
+    values.flat_map(|value| value.split(',')).map(str::trim)
+}
+
+/// Returns the client address if the request arrived on a proxy's shared connection.
+pub(crate) fn forwarded_for(extensions: &Extensions) -> Result<Option<IpAddr>, Refused> {
+    let Some(ForwardedFor(address)) = extensions.get() else { return Ok(None) };
+    address.map(Some).ok_or_else(|| Refused::bad_request("X-Forwarded-For is no list of addresses"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn headers(list: &[(http::HeaderName, &str)]) -> HeaderMap {
+        list.iter().map(|(name, value)| (name.clone(), value.parse().unwrap())).collect()
+    }
+
+    #[test]
+    fn a_token_comes_as_bearer_or_as_a_subprotocol_of_a_stream() {
+        let bearer = headers(&[(AUTHORIZATION, "bearer abc")]);
+        assert_eq!(token(&bearer, Endpoint::Api), Some("abc"));
+        let offered = headers(&[(SEC_WEBSOCKET_PROTOCOL, "hearth.v1, hearth.token.a.b.c")]);
+        assert_eq!(token(&offered, Endpoint::Stream), Some("a.b.c"));
+        assert_eq!(token(&offered, Endpoint::Api), None);
+        assert_eq!(token(&headers(&[(AUTHORIZATION, "Basic abc")]), Endpoint::Stream), None);
+    }
+}

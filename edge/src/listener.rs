@@ -1,0 +1,243 @@
+//! Takes connections and speaks HTTP/1.1 or HTTP/2 on them until they become a session or end.
+//!
+//! Not `axum::serve`: that has no deadlines and no bound on connections, so a few thousand silent
+//! ones would keep everybody out.
+
+mod deadlines;
+mod http2;
+pub(crate) mod proxies;
+mod service;
+pub(crate) mod tickets;
+pub(crate) mod tls;
+
+use std::io;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Router;
+use bytes::Bytes;
+use hyper::server::conn::http1;
+use hyper::upgrade::Upgraded;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tokio::time::Instant;
+
+use crate::admission::Admission;
+use crate::admission::addresses::{AddressPermit, LimitExceeded, Unauthenticated};
+use crate::admission::connections::{Connection, Connections};
+use crate::admission::counted_stream::CountedStream;
+use crate::env::Env;
+use crate::extract::authenticate::FromLoopback;
+use deadlines::{DeadlineIo, Deadlines};
+use proxies::{Proxies, ProxiesTell};
+use service::RequestService;
+use tls::{HttpVersion, Tls, TlsTerminator};
+
+/// Head of a request, bytes: a token may have 8 KiB.
+const HEAD_BYTES_MAX: usize = 24 * 1024;
+/// Pause when the process has no descriptors left.
+const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
+/// However busy the edge is, it accepts one connection in so long.
+const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
+
+pub(crate) struct Listener {
+    env: Arc<Env>,
+    admission: Arc<Admission>,
+    /// `None` if clients connect without TLS.
+    tls: Option<TlsTerminator>,
+    proxies: Arc<Proxies>,
+}
+
+impl Listener {
+    pub(crate) fn new(
+        env: &Arc<Env>,
+        admission: &Arc<Admission>,
+        tls: Option<Tls>,
+        proxies: Proxies,
+    ) -> Arc<Self> {
+        let (tls, proxies) = (tls.map(TlsTerminator::new), Arc::new(proxies));
+        Arc::new(Self { env: env.clone(), admission: admission.clone(), tls, proxies })
+    }
+
+    pub(crate) fn renew_tls(&self, tls: Tls) {
+        if let Some(current) = &self.tls {
+            current.renew(tls);
+        }
+    }
+}
+
+/// Strips HTTP and its deadlines from an upgraded connection. Returns the stream and the bytes that
+/// were read past the request.
+pub(crate) fn into_stream(upgraded: Upgraded) -> Result<(CountedStream, Bytes), Upgraded> {
+    let parts = upgraded.downcast::<TokioIo<DeadlineIo<CountedStream>>>()?;
+    Ok((parts.io.into_inner().into_inner(), parts.read_buf))
+}
+
+/// Accepts until the edge stops.
+pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, router: Router) {
+    let connections = Connections::new(listener.env.limits.http_connections);
+    let mut overdue = 0;
+    loop {
+        let (stream, from) = match socket.accept().await {
+            Ok(accepted) => accepted,
+            // One that was gone before we took it.
+            Err(error) if is_connection_error(&error) => continue,
+            Err(error) => {
+                tracing::warn!(%error, "cannot accept");
+                tokio::time::sleep(ACCEPT_BACKOFF).await;
+                continue;
+            }
+        };
+        let proxy = listener.proxies.header_of(from.ip());
+        let check = match proxy {
+            Some(_) => Some(AddressCheck::default()),
+            None => AddressCheck::of(&listener, from.ip()),
+        };
+        let Some(check) = check else { continue };
+        let connection = connections.take().await;
+        let accepted = Accepted { stream, from: from.ip(), proxy, check };
+        let served = serve(listener.clone(), router.clone(), connection, accepted);
+        listener.env.tasks.spawn_until_stop("connection", served);
+        overdue = if overdue == 0 { yield_to_sessions().await } else { overdue - 1 };
+    }
+}
+
+/// Lets sessions go first, so that a burst of connections does not stand before them in one piece.
+/// Returns how many connections may follow at once, to make up for the wait.
+async fn yield_to_sessions() -> u128 {
+    let began = Instant::now();
+    tokio::task::yield_now().await;
+    began.elapsed().as_micros() / ACCEPT_INTERVAL_MAX.as_micros()
+}
+
+/// A connection that was accepted.
+struct Accepted {
+    stream: net::Stream,
+    from: IpAddr,
+    /// How it tells for whom it speaks, if it is a proxy's.
+    proxy: Option<ProxiesTell>,
+    check: AddressCheck,
+}
+
+/// How a connection stands with its address. By default it counts for none.
+#[derive(Default)]
+struct AddressCheck {
+    permit: AddressPermit,
+    unauthenticated: Option<Unauthenticated>,
+    /// One stranger too many.
+    is_rejected: bool,
+}
+
+impl AddressCheck {
+    /// None when the connection is to be closed at once.
+    fn of(listener: &Listener, address: IpAddr) -> Option<Self> {
+        let Ok(permit) = listener.admission.addresses.connect(address) else {
+            count_rejected("address");
+            return None;
+        };
+        match listener.admission.addresses.track_unauthenticated(address) {
+            Ok(unauthenticated) => {
+                Some(Self { permit, unauthenticated: Some(unauthenticated), is_rejected: false })
+            }
+            Err(LimitExceeded) => {
+                count_rejected("stranger");
+                let forwarded = Self { permit, unauthenticated: None, is_rejected: true };
+                listener.admission.addresses.may_respond().then_some(forwarded)
+            }
+        }
+    }
+}
+
+/// One connection, until it ends, becomes a session or gives way to another one.
+async fn serve(
+    listener: Arc<Listener>,
+    router: Router,
+    connection: Arc<Connection>,
+    accepted: Accepted,
+) {
+    let local = (accepted.proxy.is_none() && accepted.from.is_loopback()).then_some(FromLoopback);
+    let forwarded_by = (accepted.proxy == Some(ProxiesTell::ForwardedFor))
+        .then(|| (accepted.from, listener.proxies.clone()));
+    let negotiated = tokio::select! {
+        negotiated = Box::pin(negotiate(&listener, accepted)) => negotiated,
+        () = connection.evicted() => return,
+    };
+    let Some((client, http, check)) = negotiated else { return };
+    connection.set_unauthenticated(check.unauthenticated);
+    let deadlines = Deadlines::new(&listener.env.limits);
+    let pipelined_max = listener.env.limits.http_pipelined;
+    let requests = RequestService {
+        router,
+        connection: connection.clone(),
+        forwarded_by,
+        local,
+        is_rejected: check.is_rejected,
+        pipelined_max,
+        unsent: None,
+    };
+    if http == HttpVersion::Http2 {
+        let io = DeadlineIo::unwatched(client, connection.clone(), deadlines);
+        let (tasks, limits) = (listener.env.tasks.clone(), &listener.env.limits);
+        let served = http2::serve(tasks, connection.clone(), io, requests, limits);
+        tokio::select! {
+            () = Box::pin(served) => {}
+            () = connection.evicted() => {}
+        }
+        return;
+    }
+    drop(listener);
+    let io = DeadlineIo::new(client, connection.clone(), deadlines);
+    let served = http1::Builder::new()
+        .timer(TokioTimer::new())
+        .header_read_timeout(None)
+        .max_buf_size(HEAD_BYTES_MAX)
+        .serve_connection(TokioIo::new(io), requests)
+        .with_upgrades();
+    tokio::select! {
+        // A client that breaks off, or sends what is no HTTP, has been answered by hyper where that
+        // was possible.
+        served = served => if let Err(error) = served {
+            tracing::trace!(%error, "connection ended");
+        },
+        () = connection.evicted() => {}
+    }
+}
+
+/// What comes before HTTP: the word of a proxy, then TLS. None when that is not as it must be.
+async fn negotiate(
+    listener: &Listener,
+    accepted: Accepted,
+) -> Option<(CountedStream, HttpVersion, AddressCheck)> {
+    let Accepted { mut stream, proxy, mut check, .. } = accepted;
+    let timeout = listener.env.limits.http_head;
+    if proxy == Some(ProxiesTell::ProxyV2) {
+        let forwarded = tokio::time::timeout(timeout, proxies::read_header(&mut stream)).await;
+        let Ok(Ok(forwarded)) = forwarded else {
+            count_rejected("proxy");
+            return None;
+        };
+        if let Some(client) = forwarded {
+            check = AddressCheck::of(listener, client)?;
+        }
+    }
+    let (stream, http) = match &listener.tls {
+        Some(handshakes) => handshakes.accept(stream, timeout).await?,
+        None => (stream, HttpVersion::Http1),
+    };
+    Some((CountedStream::new(stream, check.permit.take()), http, check))
+}
+
+fn count_rejected(reason: &'static str) {
+    metrics::counter!("hearth_edge_connections_refused_total", "reason" => reason).increment(1);
+}
+
+/// Whether only that one connection failed, and not the listener or the process.
+fn is_connection_error(error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        ConnectionAborted, ConnectionRefused, ConnectionReset, InvalidInput, NotConnected,
+    };
+    matches!(
+        error.kind(),
+        ConnectionAborted | ConnectionRefused | ConnectionReset | InvalidInput | NotConnected
+    )
+}

@@ -1,0 +1,207 @@
+//! The bytes of an HTTP connection, with deadlines: a head must come in time, an idle connection
+//! ends, and a client must take what it is sent. A body has its deadline where it is read.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep};
+
+use crate::admission::connections::Connection;
+use crate::admission::min_rate::{MinRate, ReadProgress};
+use crate::options::Limits;
+
+/// The deadlines of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Deadlines {
+    head: MinRate,
+    idle: Duration,
+    write: Duration,
+}
+
+/// See the module.
+pub(crate) struct DeadlineIo<S> {
+    io: S,
+    connection: Arc<Connection>,
+    deadlines: Deadlines,
+    phase: ReadPhase,
+    /// The requests that [`Self::phase`] knows of.
+    requests: u32,
+    /// Runs while nothing comes that must come.
+    read_timer: Option<Pin<Box<Sleep>>>,
+    /// Runs while the client takes nothing.
+    write_timer: Option<Pin<Box<Sleep>>>,
+}
+
+enum ReadPhase {
+    Head(ReadProgress),
+    /// A request is answered, or its body is on its way.
+    Busy,
+    /// Between two requests.
+    Idle(Instant),
+    /// Watched elsewhere: over HTTP/2 bytes that come say nothing of requests.
+    Unwatched,
+}
+
+impl Deadlines {
+    pub(super) fn new(limits: &Limits) -> Self {
+        let bytes_per_second = limits.http_bytes_per_second_min;
+        Self {
+            head: MinRate { pause: limits.http_head, bytes_per_second },
+            idle: limits.http_idle,
+            write: limits.http_write,
+        }
+    }
+}
+
+impl<S> DeadlineIo<S> {
+    pub(super) fn new(io: S, connection: Arc<Connection>, deadlines: Deadlines) -> Self {
+        let phase = ReadPhase::Head(ReadProgress::begin());
+        let (read_timer, write_timer) = (None, None);
+        Self { io, connection, deadlines, phase, requests: 0, read_timer, write_timer }
+    }
+
+    /// With no deadline but that of writing.
+    pub(super) fn unwatched(io: S, connection: Arc<Connection>, deadlines: Deadlines) -> Self {
+        Self { phase: ReadPhase::Unwatched, ..Self::new(io, connection, deadlines) }
+    }
+
+    /// Without the deadlines.
+    pub(crate) fn into_inner(self) -> S {
+        self.io
+    }
+
+    /// What HTTP has made of the bytes since the last look.
+    fn update_phase(&mut self) {
+        if matches!(self.phase, ReadPhase::Unwatched) {
+            return;
+        }
+        let requests = self.connection.requests();
+        if self.connection.is_busy() {
+            self.phase = ReadPhase::Busy;
+        } else if requests != self.requests || matches!(self.phase, ReadPhase::Busy) {
+            self.phase = ReadPhase::Idle(Instant::now());
+        }
+        self.requests = requests;
+    }
+
+    fn note_read(&mut self, bytes: usize) {
+        self.read_timer = None;
+        self.update_phase();
+        match &mut self.phase {
+            ReadPhase::Head(progress) => progress.note(bytes),
+            ReadPhase::Busy | ReadPhase::Unwatched => {}
+            ReadPhase::Idle(_) => {
+                let mut progress = ReadProgress::begin();
+                progress.note(bytes);
+                self.phase = ReadPhase::Head(progress);
+            }
+        }
+    }
+
+    /// Nothing has come. Ready when that is too much.
+    fn poll_read_deadline(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        self.connection.note_waiting();
+        self.connection.wake_when_idle(cx);
+        self.update_phase();
+        let (deadline, kind) = match &self.phase {
+            ReadPhase::Head(progress) => (progress.deadline(self.deadlines.head), "head"),
+            ReadPhase::Idle(since) => (*since + self.deadlines.idle, "idle"),
+            ReadPhase::Busy | ReadPhase::Unwatched => {
+                self.read_timer = None;
+                return Poll::Pending;
+            }
+        };
+        let timer =
+            self.read_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep_until(deadline)));
+        if timer.deadline() != deadline {
+            timer.as_mut().reset(deadline);
+        }
+        timer.as_mut().poll(cx).map(|()| count_timeout(kind))
+    }
+
+    /// The client has taken nothing. Ready when that is too much.
+    fn poll_stalled<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
+        let write = self.deadlines.write;
+        let timer = self.write_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(write)));
+        timer.as_mut().poll(cx).map(|()| {
+            count_timeout("write");
+            Err(io::ErrorKind::TimedOut.into())
+        })
+    }
+
+    fn written<T>(
+        &mut self,
+        cx: &mut Context<'_>,
+        done: Poll<io::Result<T>>,
+    ) -> Poll<io::Result<T>> {
+        if done.is_pending() {
+            return self.poll_stalled(cx);
+        }
+        self.write_timer = None;
+        done
+    }
+}
+
+pub(super) fn count_timeout(kind: &'static str) {
+    metrics::counter!("hearth_edge_connections_late_total", "kind" => kind).increment(1);
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for DeadlineIo<S> {
+    fn poll_read(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &mut ReadBuf<'_>,
+    ) -> Poll<io::Result<()>> {
+        let before = buf.filled().len();
+        match Pin::new(&mut self.io).poll_read(cx, buf) {
+            Poll::Ready(Ok(())) => {
+                self.note_read(buf.filled().len() - before);
+                Poll::Ready(Ok(()))
+            }
+            Poll::Ready(Err(error)) => Poll::Ready(Err(error)),
+            Poll::Pending => {
+                self.poll_read_deadline(cx).map(|()| Err(io::ErrorKind::TimedOut.into()))
+            }
+        }
+    }
+}
+
+impl<S: AsyncWrite + Unpin> AsyncWrite for DeadlineIo<S> {
+    fn poll_write(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        buf: &[u8],
+    ) -> Poll<io::Result<usize>> {
+        let done = Pin::new(&mut self.io).poll_write(cx, buf);
+        self.written(cx, done)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        let done = Pin::new(&mut self.io).poll_write_vectored(cx, bufs);
+        self.written(cx, done)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.io.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        let done = Pin::new(&mut self.io).poll_flush(cx);
+        self.written(cx, done)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match Pin::new(&mut self.io).poll_shutdown(cx) {
+            Poll::Pending => self.poll_stalled(cx),
+            done => done,
+        }
+    }
+}

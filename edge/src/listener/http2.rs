@@ -1,0 +1,196 @@
+//! HTTP/2 on a connection that has chosen it: the same requests, several at a time. WebSockets stay
+//! on HTTP/1.1.
+//!
+//! Flow control is the client's: it may leave an answer where it is for as long as it likes, while
+//! the connection itself moves. So each answer has a deadline of its own, and it counts as open
+//! until its last bytes are on their way.
+
+use std::collections::HashMap;
+use std::pin::pin;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use hyper::server::conn::http2;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use tasks::Tasks;
+use tokio::time::Instant;
+
+use super::HEAD_BYTES_MAX;
+use super::deadlines::{DeadlineIo, count_timeout};
+use super::service::RequestService;
+use crate::admission::connections::{Connection, OpenRequest};
+use crate::admission::counted_stream::CountedStream;
+use crate::options::Limits;
+
+/// An answer is sent in pieces of so many bytes: whoever takes one in time is not late.
+const CHUNK_BYTES: usize = 4 * 1024;
+/// What waits of one answer for the client's window, bytes.
+const SEND_BYTES_MAX: u32 = 16 * 1024;
+/// What a client may send of one body, and of all, before it is read, bytes.
+const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
+const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
+
+/// Serves a connection until it ends, is idle, or leaves an answer where it is.
+pub(super) async fn serve(
+    tasks: Tasks,
+    connection: Arc<Connection>,
+    io: DeadlineIo<CountedStream>,
+    requests: RequestService,
+    limits: &Limits,
+) {
+    let unsent = Arc::new(Unsent::default());
+    let (head, idle, write) = (limits.http_head, limits.http_idle, limits.http_write);
+    let requests =
+        RequestService { unsent: Some(unsent.clone()), pipelined_max: u32::MAX, ..requests };
+    let served = http2::Builder::new(StreamExecutor(tasks))
+        .timer(TokioTimer::new())
+        .max_concurrent_streams(limits.http_pipelined)
+        .max_header_list_size(u32::try_from(HEAD_BYTES_MAX).unwrap_or(u32::MAX))
+        .max_send_buf_size(SEND_BYTES_MAX as usize)
+        .initial_stream_window_size(STREAM_WINDOW_BYTES)
+        .initial_connection_window_size(CONNECTION_WINDOW_BYTES)
+        .serve_connection(TokioIo::new(io), requests);
+    let mut served = pin!(served);
+    let watchdog = Watchdog { connection, unsent, head, idle, write };
+    tokio::select! {
+        served = &mut served => return note_end(served),
+        kind = watchdog.expired() => {
+            count_timeout(kind);
+            if kind == "write" {
+                return;
+            }
+        }
+    }
+    // A request that is on its way is answered, or known not to have been looked at.
+    served.as_mut().graceful_shutdown();
+    if let Ok(served) = tokio::time::timeout(write, served).await {
+        note_end(served);
+    }
+}
+
+fn note_end(served: hyper::Result<()>) {
+    if let Err(error) = served {
+        tracing::trace!(%error, "connection ended");
+    }
+}
+
+/// Each request of a connection is a task of the edge.
+#[derive(Clone)]
+struct StreamExecutor(Tasks);
+
+impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamExecutor {
+    fn execute(&self, stream: F) {
+        self.0.spawn_until_stop("stream", stream);
+    }
+}
+
+/// The deadlines of a connection.
+struct Watchdog {
+    connection: Arc<Connection>,
+    unsent: Arc<Unsent>,
+    head: Duration,
+    idle: Duration,
+    write: Duration,
+}
+
+impl Watchdog {
+    /// Resolves when the client is too slow: with what it owes.
+    async fn expired(self) -> &'static str {
+        let (mut seen, mut idle_since) = (0, Instant::now());
+        loop {
+            let (now, requests) = (Instant::now(), self.connection.requests());
+            if self.connection.is_busy() || requests != seen {
+                (seen, idle_since) = (requests, now);
+            }
+            let (kind, timeout) = if seen == 0 { ("head", self.head) } else { ("idle", self.idle) };
+            let stalled = self.unsent.since().map(|since| since + self.write);
+            if stalled.is_some_and(|deadline| deadline <= now) {
+                return "write";
+            }
+            let idle_deadline = idle_since + timeout;
+            if idle_deadline <= now {
+                return kind;
+            }
+            // Whatever begins meanwhile is seen then.
+            let next = idle_deadline.min(now + self.write);
+            let next = stalled.map_or(next, |stalled| stalled.min(next));
+            tokio::select! {
+                () = tokio::time::sleep_until(next) => {}
+                () = self.connection.exhausted() => return "unproven",
+            }
+        }
+    }
+}
+
+/// The answers of a connection that the client has not taken yet.
+#[derive(Default)]
+pub(super) struct Unsent(Mutex<Responses>);
+
+#[derive(Default)]
+struct Responses {
+    next_id: u64,
+    /// Pieces under way of each answer, and when it last moved.
+    pending: HashMap<u64, (u32, Instant)>,
+}
+
+impl Unsent {
+    /// When the answer that has not moved for the longest did so last.
+    fn since(&self) -> Option<Instant> {
+        self.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, Responses> {
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// One answer on its way; its request is open as long as a piece is.
+pub(super) struct ResponseInFlight {
+    unsent: Arc<Unsent>,
+    number: u64,
+    _open: OpenRequest,
+}
+
+impl ResponseInFlight {
+    pub(super) fn new(unsent: Arc<Unsent>, open: OpenRequest) -> Arc<Self> {
+        let mut responses = unsent.lock();
+        responses.next_id += 1;
+        let number = responses.next_id;
+        drop(responses);
+        Arc::new(Self { unsent, number, _open: open })
+    }
+
+    /// The next piece of an answer.
+    pub(super) fn chunk(self: &Arc<Self>, rest: &mut Bytes) -> Bytes {
+        let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
+        let mut responses = self.unsent.lock();
+        responses.pending.entry(self.number).or_insert_with(|| (0, Instant::now())).0 += 1;
+        drop(responses);
+        Bytes::from_owner(Chunk { bytes, sending: self.clone() })
+    }
+}
+
+struct Chunk {
+    bytes: Bytes,
+    sending: Arc<ResponseInFlight>,
+}
+
+impl AsRef<[u8]> for Chunk {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
+}
+
+impl Drop for Chunk {
+    fn drop(&mut self) {
+        let mut responses = self.sending.unsent.lock();
+        let Some((chunks, progressed_at)) = responses.pending.get_mut(&self.sending.number) else {
+            return;
+        };
+        (*chunks, *progressed_at) = (*chunks - 1, Instant::now());
+        if *chunks == 0 {
+            responses.pending.remove(&self.sending.number);
+        }
+    }
+}

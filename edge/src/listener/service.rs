@@ -1,0 +1,155 @@
+//! The requests of one HTTP connection: each is counted until its answer is complete, and a client
+//! that sends many without waiting for answers gets no more of them.
+
+use std::convert::Infallible;
+use std::future::Future;
+use std::net::IpAddr;
+use std::pin::Pin;
+use std::sync::Arc;
+use std::task::{Context, Poll, ready};
+
+use axum::Router;
+use axum::body::{Body, Bytes};
+use axum::response::IntoResponse as _;
+use http::header::CONNECTION;
+use http::{HeaderValue, Request, Response, StatusCode};
+use hyper::body::{Body as HttpBody, Frame, Incoming, SizeHint};
+use tower::Service as _;
+
+use super::http2::{ResponseInFlight, Unsent};
+use super::proxies::Proxies;
+use crate::admission::connections::{Connection, OpenRequest};
+use crate::admission::too_many_unauthenticated;
+use crate::extract::authenticate::{ForwardedFor, FromLoopback};
+
+/// Hands the requests of one connection to the [API](crate::api).
+#[derive(Clone)]
+pub(super) struct RequestService {
+    pub(super) router: Router,
+    pub(super) connection: Arc<Connection>,
+    /// The proxy whose connection it is, and who speaks for many on it.
+    pub(super) forwarded_by: Option<(IpAddr, Arc<Proxies>)>,
+    /// Its client is on this machine.
+    pub(super) local: Option<FromLoopback>,
+    /// Its address has sent too many strangers: it is told so, and no more.
+    pub(super) is_rejected: bool,
+    /// Requests without a pause; then the connection closes.
+    pub(super) pipelined_max: u32,
+    /// Of HTTP/2: what its client has not taken yet.
+    pub(super) unsent: Option<Arc<Unsent>>,
+}
+
+/// The body of an answer. The request is open until it is dropped, and over HTTP/2 until its last
+/// piece is.
+pub(super) struct ResponseBody {
+    body: Body,
+    tracking: Tracking,
+}
+
+enum Tracking {
+    Whole(#[expect(dead_code, reason = "held, not read")] OpenRequest),
+    Chunked {
+        sending: Arc<ResponseInFlight>,
+        /// What is left of the body's last frame.
+        rest: Bytes,
+    },
+}
+
+impl ResponseBody {
+    fn new(body: Body, open: OpenRequest, unsent: Option<Arc<Unsent>>) -> Self {
+        let tracking = match unsent {
+            None => Tracking::Whole(open),
+            Some(unsent) => Tracking::Chunked {
+                sending: ResponseInFlight::new(unsent, open),
+                rest: Bytes::new(),
+            },
+        };
+        Self { body, tracking }
+    }
+
+    fn rest(&self) -> usize {
+        match &self.tracking {
+            Tracking::Whole(_) => 0,
+            Tracking::Chunked { rest, .. } => rest.len(),
+        }
+    }
+}
+
+impl hyper::service::Service<Request<Incoming>> for RequestService {
+    type Response = Response<ResponseBody>;
+    type Error = Infallible;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, Infallible>> + Send>>;
+
+    fn call(&self, mut request: Request<Incoming>) -> Self::Future {
+        let open = self.connection.request();
+        let unsent = self.unsent.clone();
+        let is_last = self.connection.pipelined() >= self.pipelined_max;
+        request.extensions_mut().insert(self.connection.clone());
+        if let Some((proxy, proxies)) = &self.forwarded_by {
+            let client = proxies.forwarded_for(*proxy, request.headers());
+            request.extensions_mut().insert(ForwardedFor(client));
+        }
+        if let Some(local) = self.local {
+            request.extensions_mut().insert(local);
+        }
+        let (mut router, connection) = (self.router.clone(), self.connection.clone());
+        let (is_rejected, is_shared) = (self.is_rejected, self.forwarded_by.is_some());
+        Box::pin(async move {
+            connection.wait_turn().await;
+            let mut response = match is_rejected {
+                true => too_many_unauthenticated().into_response(),
+                false => router.call(request).await?,
+            };
+            // The next request of a proxy is somebody else's.
+            connection
+                .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
+            let is_exhausted = connection.is_exhausted();
+            if (is_last || is_rejected || is_exhausted) && unsent.is_none() {
+                response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
+            }
+            Ok(response.map(|body| ResponseBody::new(body, open, unsent)))
+        })
+    }
+}
+
+impl HttpBody for ResponseBody {
+    type Data = Bytes;
+    type Error = axum::Error;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, axum::Error>>> {
+        let Self { body, tracking } = &mut *self;
+        loop {
+            if let Tracking::Chunked { sending, rest } = tracking
+                && !rest.is_empty()
+            {
+                return Poll::Ready(Some(Ok(Frame::data(sending.chunk(rest)))));
+            }
+            let frame = ready!(Pin::new(&mut *body).poll_frame(cx));
+            let data = match frame {
+                Some(Ok(frame)) => frame.into_data(),
+                other => return Poll::Ready(other),
+            };
+            match (data, &mut *tracking) {
+                (Ok(data), Tracking::Chunked { rest, .. }) => *rest = data,
+                (Ok(data), Tracking::Whole(_)) => return Poll::Ready(Some(Ok(Frame::data(data)))),
+                (Err(frame), _) => return Poll::Ready(Some(Ok(frame))),
+            }
+        }
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.rest() == 0 && self.body.is_end_stream()
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        let (mut hint, rest) = (self.body.size_hint(), self.rest() as u64);
+        if let Some(upper) = hint.upper() {
+            hint.set_upper(upper + rest);
+        }
+        hint.set_lower(hint.lower() + rest);
+        hint
+    }
+}

@@ -1,0 +1,67 @@
+//! The periodic work of an edge: heartbeats and session deadlines, load measurement, eviction of
+//! expired state, and gauges.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use limits::overload::Work;
+use tasks::clock::unix_ms;
+use tokio::time::Instant;
+
+use crate::admission::shedding::monitor::LoadMonitor;
+use crate::client::registry::SHARDS;
+use crate::shared::Shared;
+
+/// A round through all parts takes a second; so many parts are done at once.
+const SHARDS_PER_TICK: usize = 4;
+
+/// What only costs memory until it is forgotten is looked through so often.
+const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
+
+const TICK: Duration = Duration::from_millis(1_000 / (SHARDS / SHARDS_PER_TICK) as u64);
+
+/// Looks at the clock of every session once a second, a few at a time; and at the links.
+pub(crate) async fn run(shared: Arc<Shared>) {
+    let mut every = tokio::time::interval(TICK);
+    // A process may run several edges.
+    let edge = shared.env.node.to_string();
+    let (sessions, links, pages, outboxes) = (
+        metrics::gauge!("hearth_edge_sessions", "edge" => edge.clone()),
+        metrics::gauge!("hearth_edge_links", "edge" => edge.clone()),
+        metrics::gauge!("hearth_edge_page_memory_bytes", "edge" => edge.clone()),
+        metrics::gauge!("hearth_edge_outbox_memory_bytes", "edge" => edge),
+    );
+    every.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Delay);
+    let mut evicted_at = Instant::now();
+    let mut load_monitor = LoadMonitor::new(&shared.admission);
+    loop {
+        for first in (0..SHARDS).step_by(SHARDS_PER_TICK) {
+            let due = every.tick().await;
+            load_monitor.measure(&shared.admission, due).await;
+            (first..first + SHARDS_PER_TICK).for_each(|at| tick_sessions(&shared, at));
+        }
+        shared.route.tick(shared.env.limits.linger);
+        shared.presences.tick();
+        shared.admission.evict_expired();
+        if evicted_at.elapsed() >= EVICTION_INTERVAL {
+            evicted_at = Instant::now();
+            shared.admission.rates.evict_expired();
+            shared.auth.evict_expired(unix_ms());
+        }
+        pages.set(shared.admission.page_memory.evict_expired() as f64);
+        outboxes.set(shared.dispatcher.outboxes.used() as f64);
+        sessions.set(shared.sessions.registry.len() as f64);
+        links.set(shared.route.len() as f64);
+    }
+}
+
+fn tick_sessions(shared: &Shared, at: usize) {
+    let (now_ms, wall_ms) = (shared.env.now_ms(), unix_ms());
+    let sends_presence = !shared.admission.shedding.sheds(Work::Presence);
+    shared.sessions.registry.for_each_in(at, |session| {
+        session.tick(now_ms, wall_ms, &shared.env.limits);
+        if sends_presence && session.outbox.take_lost_presence() {
+            shared.presences.repeat(session);
+        }
+    });
+}

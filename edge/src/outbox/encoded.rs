@@ -1,0 +1,136 @@
+//! A frame to clients, encoded once for all who get it, whatever their transport.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use serde::Serialize;
+use wire::client::Envelope;
+
+use super::memory::Memory;
+
+/// Kept free before the JSON: the longest header of an unmasked WebSocket frame.
+const HEADROOM_BYTES: usize = 10;
+/// FIN and the opcode, in the first byte of a frame.
+const TEXT: u8 = 0x81;
+
+/// JSON behind the header of a WebSocket frame. The header stands in the same buffer because the
+/// buffer is shared: most clients have a WebSocket, and one write without a copy serves each of
+/// them. Other transports take the JSON alone.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Encoded(Bytes);
+
+impl Encoded {
+    pub(crate) fn new<P: Serialize>(envelope: &Envelope<P>) -> Self {
+        let (frame, start) = frame(envelope);
+        Self(Bytes::from(frame).slice(start..))
+    }
+
+    /// An event, which may wait in many outboxes.
+    pub(crate) fn event<P: Serialize>(envelope: &Envelope<P>, memory: &Arc<Memory>) -> Self {
+        let (frame, start) = frame(envelope);
+        Self(memory.keep(frame).slice(start..))
+    }
+
+    /// What one client weighs in a bound.
+    pub(crate) fn len(&self) -> usize {
+        self.0.len()
+    }
+
+    /// As a WebSocket text frame.
+    pub(crate) fn websocket(self) -> Bytes {
+        self.0
+    }
+
+    /// The JSON alone.
+    pub(crate) fn json(&self) -> Bytes {
+        self.0.slice(header_len(&self.0)..)
+    }
+}
+
+/// The frame, and where it begins.
+fn frame<P: Serialize>(envelope: &Envelope<P>) -> (Vec<u8>, usize) {
+    let mut out = Vec::with_capacity(384);
+    out.resize(HEADROOM_BYTES, 0);
+    serde_json::to_writer(&mut out, envelope).expect("plain data in memory always serializes");
+    let start = write_header(&mut out);
+    (out, start)
+}
+
+/// Puts the header of a text frame right before the payload, which starts at [`HEADROOM_BYTES`].
+/// Returns where the frame starts.
+fn write_header(out: &mut [u8]) -> usize {
+    let len = out.len() - HEADROOM_BYTES;
+    let (start, short) = match (u8::try_from(len), u16::try_from(len)) {
+        (Ok(byte @ 0..=125), _) => (8, byte),
+        (_, Ok(word)) => {
+            out[8..10].copy_from_slice(&word.to_be_bytes());
+            (6, 126)
+        }
+        _ => {
+            out[2..10].copy_from_slice(&(len as u64).to_be_bytes());
+            (0, 127)
+        }
+    };
+    out[start] = TEXT;
+    out[start + 1] = short;
+    start
+}
+
+/// The length of the header that a frame begins with.
+fn header_len(frame: &[u8]) -> usize {
+    match frame.get(1) {
+        Some(127) => 10,
+        Some(126) => 4,
+        Some(_) | None => 2,
+    }
+}
+
+#[cfg(test)]
+impl Encoded {
+    /// So many bytes.
+    pub(super) fn of(byte: u8, len: usize) -> Self {
+        Self(Bytes::from(vec![byte; len]))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_length_has_the_header_that_the_rfc_says() {
+        for (len, header) in
+            [(1usize, 2usize), (60, 2), (126, 4), (65_535, 4), (65_536, 10), (70_000, 10)]
+        {
+            let mut out = vec![b'x'; HEADROOM_BYTES + len];
+            let start = write_header(&mut out);
+            assert_eq!(HEADROOM_BYTES - start, header, "{len}");
+            let said = match out[start + 1] {
+                126 => u64::from(u16::from_be_bytes([out[8], out[9]])),
+                127 => u64::from_be_bytes(out[2..10].try_into().unwrap()),
+                byte => u64::from(byte),
+            };
+            assert_eq!(said, len as u64);
+            assert_eq!(header_len(&out[start..]), header);
+        }
+    }
+
+    #[test]
+    fn every_transport_finds_the_same_json() {
+        for len in [1, 200, 70_000] {
+            let body = "x".repeat(len);
+            let envelope = Envelope {
+                id: None,
+                kind: "test".into(),
+                conversation_id: None,
+                client_msg_id: None,
+                re: None,
+                payload: body.clone(),
+            };
+            let encoded = Encoded::new(&envelope);
+            let json: serde_json::Value = serde_json::from_slice(&encoded.json()).unwrap();
+            assert_eq!(json["payload"], body);
+            assert!(encoded.clone().websocket().ends_with(&encoded.json()));
+        }
+    }
+}

@@ -1,0 +1,262 @@
+//! Which session here watches whom, and what each was told. From the presence hub; to the outboxes.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
+use std::sync::Arc;
+
+use conversation::people;
+use conversation::presence::{Presence, Privacy, TenantUser};
+use wire::UserId;
+use wire::client::event::PresencePayload;
+use wire::limits::PRESENCE_WATCHES;
+
+use crate::client::Session;
+use crate::outbox::encoded::Encoded;
+use crate::outbox::frame;
+use crate::outbox::lanes::Lane;
+use crate::outbox::{Bound, Queued};
+
+/// When the hub has said nothing of a user after so long, those who asked are told what an edge
+/// knows: nothing, which is offline.
+const HUB_TIMEOUT_MS: u64 = 1_000;
+
+/// See the module.
+pub(super) struct Watchers {
+    bound: Bound,
+    users: HashMap<TenantUser, Watched>,
+    sessions: HashMap<u64, Watcher>,
+    /// Whom the hub was asked about, and when, oldest first.
+    pending: VecDeque<(u64, TenantUser)>,
+}
+
+#[derive(Default)]
+struct Watched {
+    /// None: the hub has not answered.
+    presence: Option<Presence>,
+    privacy: Privacy,
+    sessions: Vec<u64>,
+}
+
+struct Watcher {
+    session: Arc<Session>,
+    users: BTreeMap<UserId, Watch>,
+}
+
+/// Why a session hears of a user.
+#[derive(Clone, Copy, Debug, Default)]
+struct Watch {
+    /// The client has asked.
+    explicit: bool,
+    /// They have a direct conversation.
+    direct: bool,
+    /// The client waits for an answer.
+    reply_due: bool,
+    /// What the client was told last. Without a word it takes a user for offline.
+    last_sent: Presence,
+}
+
+/// The frame that was made last: most sessions see a user the same way.
+type Frame = Option<(Presence, Encoded)>;
+
+/// More users than a session may watch.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) struct LimitExceeded;
+
+impl Watchers {
+    pub(super) fn new(bound: Bound) -> Self {
+        let (users, sessions) = (HashMap::new(), HashMap::new());
+        Self { bound, users, sessions, pending: VecDeque::new() }
+    }
+
+    /// The client asks for these users: it is told of each as soon as that is known, then of
+    /// changes. Returns those whom the hub must be asked about.
+    pub(super) fn watch(
+        &mut self,
+        session: &Arc<Session>,
+        users: Vec<UserId>,
+        now_ms: u64,
+    ) -> Result<Vec<TenantUser>, LimitExceeded> {
+        let watched = self.requested_by(session.number);
+        let new: BTreeSet<_> = users.iter().filter(|user| !watched.contains(user)).collect();
+        if new.len() + watched.len() > PRESENCE_WATCHES {
+            return Err(LimitExceeded);
+        }
+        let watch = Watch { explicit: true, reply_due: true, ..Watch::default() };
+        let new_users = users.into_iter().filter_map(|user| self.add(session, user, watch, now_ms));
+        Ok(new_users.collect())
+    }
+
+    /// The session has a direct conversation with this user. As [`Watchers::watch`], but nothing is
+    /// said of those who are offline, and there is no answer when there is no room.
+    pub(super) fn add_direct_peer(
+        &mut self,
+        session: &Arc<Session>,
+        user: UserId,
+        now_ms: u64,
+    ) -> Option<TenantUser> {
+        let known = self.sessions.get(&session.number).map(|watcher| &watcher.users);
+        let direct =
+            |known: &BTreeMap<_, Watch>| known.values().filter(|watch| watch.direct).count();
+        if known.is_some_and(|known| {
+            known.get(&user).is_some_and(|watch| watch.direct) || direct(known) >= PRESENCE_WATCHES
+        }) {
+            return None;
+        }
+        self.add(session, user, Watch { direct: true, ..Watch::default() }, now_ms)
+    }
+
+    /// The users for whom the client of this session has asked.
+    pub(super) fn requested_by(&self, session: u64) -> BTreeSet<&UserId> {
+        let users = self.sessions.get(&session).into_iter().flat_map(|it| &it.users);
+        users.filter(|(_, watch)| watch.explicit).map(|(user, _)| user).collect()
+    }
+
+    fn add(
+        &mut self,
+        session: &Arc<Session>,
+        user: UserId,
+        watch: Watch,
+        now_ms: u64,
+    ) -> Option<TenantUser> {
+        let watcher = self.sessions.entry(session.number);
+        let watcher =
+            watcher.or_insert_with(|| Watcher { session: session.clone(), users: BTreeMap::new() });
+        let is_new = !watcher.users.contains_key(&user);
+        let known = watcher.users.entry(user.clone()).or_default();
+        known.explicit |= watch.explicit;
+        known.direct |= watch.direct;
+        known.reply_due |= watch.reply_due;
+        let name = (session.actor.tenant.clone(), user);
+        let is_first = !self.users.contains_key(&name);
+        let watched = self.users.entry(name.clone()).or_default();
+        if is_new {
+            watched.sessions.push(session.number);
+        }
+        if watched.presence.is_none() {
+            self.pending.push_back((now_ms, name.clone()));
+        }
+        watcher.notify(&name.1, watched, &mut None, self.bound);
+        is_first.then_some(name)
+    }
+
+    /// The client does not ask for a user any more. The user, if nobody here watches them.
+    pub(super) fn unwatch(&mut self, session: &Session, user: &UserId) -> Option<TenantUser> {
+        let watcher = self.sessions.get_mut(&session.number)?;
+        let watch = watcher.users.get_mut(user)?;
+        (watch.explicit, watch.reply_due) = (false, false);
+        if watch.direct {
+            return None;
+        }
+        watcher.users.remove(user);
+        if watcher.users.is_empty() {
+            self.sessions.remove(&session.number);
+        }
+        self.leave(session, user.clone())
+    }
+
+    /// The session has ended. The users whom nobody here watches any more.
+    pub(super) fn end(&mut self, session: &Session) -> Vec<TenantUser> {
+        let users = self.sessions.remove(&session.number).map(|watcher| watcher.users);
+        let users = users.unwrap_or_default().into_keys();
+        users.filter_map(|user| self.leave(session, user)).collect()
+    }
+
+    fn leave(&mut self, session: &Session, user: UserId) -> Option<TenantUser> {
+        let name = (session.actor.tenant.clone(), user);
+        let watched = self.users.get_mut(&name)?;
+        watched.sessions.retain(|number| *number != session.number);
+        let is_last = watched.sessions.is_empty();
+        if is_last {
+            self.users.remove(&name);
+        }
+        is_last.then_some(name)
+    }
+
+    /// The hub says how a user is.
+    pub(super) fn on_changed(&mut self, name: &TenantUser, presence: Presence) {
+        self.change(name, |watched| watched.presence = Some(presence));
+    }
+
+    /// The hub says what a user lets others see. Another hub may have known more.
+    pub(super) fn allow(&mut self, name: &TenantUser, privacy: Privacy) {
+        self.change(name, |watched| {
+            if watched.privacy.since < privacy.since {
+                watched.privacy = privacy;
+            }
+        });
+    }
+
+    fn change(&mut self, name: &TenantUser, change: impl FnOnce(&mut Watched)) {
+        let Self { users, sessions, bound, .. } = self;
+        let Some(watched) = users.get_mut(name) else { return };
+        change(watched);
+        let mut frame = None;
+        for number in &watched.sessions {
+            if let Some(watcher) = sessions.get_mut(number) {
+                watcher.notify(&name.1, watched, &mut frame, *bound);
+            }
+        }
+    }
+
+    /// Whom a session may see has changed.
+    pub(super) fn refresh(&mut self, session: &Session) {
+        self.refresh_all(session, |_| {});
+    }
+
+    /// Answers those who have waited long enough.
+    pub(super) fn tick(&mut self, now_ms: u64) {
+        while self.pending.front().is_some_and(|(since, _)| since + HUB_TIMEOUT_MS <= now_ms) {
+            let Some((_, name)) = self.pending.pop_front() else { break };
+            if self.users.get(&name).is_some_and(|watched| watched.presence.is_none()) {
+                self.on_changed(&name, Presence::UNKNOWN);
+            }
+        }
+    }
+
+    /// Tells a session again of all whom it watches: it was too slow for some changes.
+    pub(super) fn repeat(&mut self, session: &Session) {
+        self.refresh_all(session, |watch| watch.reply_due = true);
+    }
+
+    fn refresh_all(&mut self, session: &Session, change: impl Fn(&mut Watch)) {
+        let Some(watcher) = self.sessions.get_mut(&session.number) else { return };
+        watcher.users.values_mut().for_each(change);
+        let users: Vec<UserId> = watcher.users.keys().cloned().collect();
+        for user in users {
+            let name = (session.actor.tenant.clone(), user);
+            if let Some(watched) = self.users.get(&name) {
+                watcher.notify(&name.1, watched, &mut None, self.bound);
+            }
+        }
+    }
+}
+
+impl Watcher {
+    /// Tells the client how it sees a user now, if that is news or the client waits for it.
+    fn notify(&mut self, user: &UserId, watched: &Watched, frame: &mut Frame, bound: Bound) {
+        let Watched { presence: Some(presence), privacy, .. } = watched else { return };
+        let Some(watch) = self.users.get_mut(user) else { return };
+        let privacy_settings = self.session.privacy_settings().unwrap_or_default();
+        let viewer = (&self.session.actor.user, &*privacy_settings.privacy);
+        let now = people::shown(*presence, (user, privacy), viewer);
+        let before = std::mem::replace(&mut watch.last_sent, now);
+        let is_reply_due = std::mem::take(&mut watch.reply_due);
+        if !is_reply_due && (before == now || before.is_offline() && now.is_offline()) {
+            return;
+        }
+        let encoded = match frame {
+            Some((presence, encoded)) if *presence == now => encoded.clone(),
+            _ => frame.insert((now, encode(user, now))).1.clone(),
+        };
+        // An answer is never lost: there is one for each user that the client has asked for.
+        if is_reply_due {
+            self.session.outbox.answer(encoded);
+        } else {
+            let queued = Queued { conversation: None, seq: 0, frame: encoded };
+            self.session.outbox.push_to(Lane::Presence, queued, bound);
+        }
+    }
+}
+
+fn encode(user: &UserId, presence: Presence) -> Encoded {
+    frame::notice("presence", None, PresencePayload::new(user, presence))
+}

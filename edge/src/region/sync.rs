@@ -1,0 +1,135 @@
+//! The task that talks with the soft state, once a second.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+use region_cache::{SessionEntry, SoftState, Unavailable};
+use tokio::sync::oneshot;
+use tokio::time::MissedTickBehavior;
+use wire::ZoneId;
+
+use super::{Region, Unpublished, Zone};
+use crate::admission::rates::regional::Usage;
+use crate::client::DEVICE_REMOVED;
+
+/// One turn.
+const SYNC_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Runs as long as the edge does. In each turn a part of all sessions is told again, so that
+/// everything is there half a minute after the state was wiped.
+pub(crate) async fn run(region: Arc<Region>) {
+    let mut every = tokio::time::interval(SYNC_INTERVAL);
+    every.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    for round in 0.. {
+        every.tick().await;
+
+        let beats = region.zones.values().map(|zone| heartbeat(&region, zone));
+        let is_alone = join_all(beats).await.into_iter().all(|live_edges| live_edges < 2);
+        region.admission.rates.regional.set_alone(is_alone);
+        region.publish_changes().await;
+        let refreshed = region.sessions.shard_sessions(round);
+        let refreshed = refreshed.iter().filter(|session| session.outbox.closing().is_none());
+        let refreshed = region.by_zone(refreshed.map(|session| region.entry_of(session)).collect());
+        let mut taken = region.taken_by_zone(region.admission.rates.regional.taken());
+        let synced = region.zones.iter().map(|(id, zone)| {
+            let (refreshed, taken) = (refreshed.get(id), taken.remove(id).unwrap_or_default());
+            sync_zone(&region, zone, refreshed.map_or(&[][..], Vec::as_slice), taken)
+        });
+        join_all(synced).await;
+    }
+}
+
+/// Says that this edge lives, and ends the sessions that others want to end. Returns how many edges
+/// live.
+async fn heartbeat(region: &Region, zone: &Zone) -> usize {
+    let Ok(beat) = zone.state.beat(&region.run).await else {
+        *zone.live_edges() = Arc::default();
+        return 0;
+    };
+    for number in beat.end {
+        if let Some(session) = region.sessions.find(number) {
+            session.outbox.close(DEVICE_REMOVED);
+        }
+    }
+    let live_edges = beat.living.len();
+    *zone.live_edges() = Arc::new(beat.living);
+    live_edges
+}
+
+/// What fails is told again in its next turn, or ends by itself; what was taken is then counted by
+/// this edge alone.
+async fn sync_zone(region: &Region, zone: &Zone, refreshed: &[SessionEntry], taken: Vec<Usage>) {
+    if !refreshed.is_empty() {
+        _ = zone.state.keep(refreshed).await;
+    }
+    let charges: Vec<_> =
+        taken.iter().filter_map(|taken| region.admission.rates.charge(taken)).collect();
+    if charges.is_empty() {
+        return;
+    }
+    if let Ok(waits) = zone.state.charge(&charges).await {
+        for (charge, wait) in charges.into_iter().zip(waits) {
+            region.admission.rates.regional.refuse((charge.tenant, charge.user, charge.kind), wait);
+        }
+    }
+}
+
+impl Region {
+    /// Tells the other edges which sessions have begun and ended. In a task of its own: whoever
+    /// asks may leave, and the news are everybody's.
+    pub(crate) async fn flush(self: &Arc<Self>) {
+        let (region, (done, synced)) = (self.clone(), oneshot::channel());
+        self.env.tasks.spawn_until_stop("news", async move {
+            region.publish_changes().await;
+            _ = done.send(());
+        });
+        _ = synced.await;
+    }
+
+    /// Tells which sessions have begun and ended since it was done last.
+    async fn publish_changes(&self) {
+        let Unpublished { opened, ended } = std::mem::take(&mut *self.unpublished());
+        let (opened, ended) = (self.by_zone(opened), self.by_zone(ended));
+        let synced = self.zones.iter().map(|(id, zone)| {
+            let unpublished = (opened.get(id), ended.get(id));
+            publish_to_zone(&*zone.state, unpublished)
+        });
+        // What is lost here is told again in turn, or ends by itself.
+        _ = join_all(synced).await;
+    }
+
+    fn by_zone(&self, sessions: Vec<SessionEntry>) -> BTreeMap<ZoneId, Vec<SessionEntry>> {
+        let mut zones: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for session in sessions {
+            if let Some(tenancy) = self.env.world.tenancy(&session.user.tenant) {
+                zones.entry(tenancy.zone).or_default().push(session);
+            }
+        }
+        zones
+    }
+
+    fn taken_by_zone(&self, all: Vec<Usage>) -> BTreeMap<ZoneId, Vec<Usage>> {
+        let mut zones: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for taken in all {
+            if let Some(tenancy) = self.env.world.tenancy(&taken.key.0) {
+                zones.entry(tenancy.zone).or_default().push(taken);
+            }
+        }
+        zones
+    }
+}
+
+async fn publish_to_zone(
+    state: &dyn SoftState,
+    (opened, ended): (Option<&Vec<SessionEntry>>, Option<&Vec<SessionEntry>>),
+) -> Result<(), Unavailable> {
+    if let Some(opened) = opened {
+        state.keep(opened).await?;
+    }
+    if let Some(ended) = ended {
+        state.forget(ended).await?;
+    }
+    Ok(())
+}

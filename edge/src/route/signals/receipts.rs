@@ -1,0 +1,195 @@
+//! Receipts on their way to the owner of one shard: of each session and conversation the highest,
+//! and not too often.
+//!
+//! An owner commits them within a second or so. When it dies before that, the next one gets what was
+//! said lately once more.
+
+use std::collections::HashMap;
+use std::time::{Duration, Instant};
+
+use wire::ConversationId;
+use wire::command::Actor;
+use wire::signal::Signal;
+use wire::stream::ToOwner;
+
+/// A session's receipts of one conversation go to the owner no more often.
+const SEND_INTERVAL: Duration = Duration::from_secs(1);
+/// They are kept so long after they were sent: longer than an owner takes to commit them.
+const RETENTION: Duration = Duration::from_secs(10);
+/// Conversations of sessions that are kept. More are refused.
+const ENTRIES_MAX: usize = 16_384;
+
+/// See the module.
+#[derive(Default)]
+pub(crate) struct Receipts(HashMap<(ConversationId, u64), Cursors>);
+
+/// What a session has said of a conversation.
+struct Cursors {
+    actor: Actor,
+    read: Cursor,
+    delivered: Cursor,
+    private: bool,
+    sent_at: Option<Instant>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Cursor {
+    highest: u64,
+    sent: u64,
+}
+
+impl Cursor {
+    /// What is to be sent, if anything.
+    fn take(&mut self) -> Option<u64> {
+        let updates = (self.highest > self.sent).then_some(self.highest);
+        self.sent = self.highest;
+        updates
+    }
+}
+
+impl Receipts {
+    /// Takes what a session says. Returns false when there is no room for it.
+    pub(super) fn push(
+        &mut self,
+        session: u64,
+        actor: &Actor,
+        conversation: ConversationId,
+        signal: Signal,
+    ) -> bool {
+        let Signal::Receipt { read, seq, private } = signal else { return false };
+        let key = (conversation, session);
+        if self.0.len() >= ENTRIES_MAX && !self.0.contains_key(&key) {
+            return false;
+        }
+        let cursors = self.0.entry(key).or_insert_with(|| Cursors {
+            actor: actor.clone(),
+            read: Cursor::default(),
+            delivered: Cursor::default(),
+            private,
+            sent_at: None,
+        });
+        let cursor = if read { &mut cursors.read } else { &mut cursors.delivered };
+        cursor.highest = cursor.highest.max(seq);
+        cursors.private = private;
+        true
+    }
+
+    /// Those that are due, and forgets those that need not be sent again.
+    pub(super) fn take(&mut self, now: Instant) -> Vec<ToOwner> {
+        let mut frames = Vec::new();
+        self.0.retain(|(conversation, _), cursors| {
+            let since = cursors.sent_at.map(|at| now.saturating_duration_since(at));
+            if since.is_some_and(|since| since < SEND_INTERVAL) {
+                return true;
+            }
+            // Whoever has read something has got it, so that is not said twice, unless the first
+            // is a secret.
+            let mut updates = [(true, cursors.read.take()), (false, cursors.delivered.take())];
+            if cursors.private {
+                updates.reverse();
+            }
+            let updates = updates.into_iter().filter_map(|(read, seq)| Some((read, seq?)));
+            let before = frames.len();
+            frames.extend(updates.map(|(read, seq)| ToOwner::Signal {
+                actor: cursors.actor.clone(),
+                conversation: *conversation,
+                signal: Signal::Receipt { read, seq, private: cursors.private },
+            }));
+            if frames.len() > before {
+                cursors.sent_at = Some(now);
+            }
+            frames.len() > before || since.is_some_and(|since| since < RETENTION)
+        });
+        frames
+    }
+
+    /// Another owner may not know what the last one was told.
+    pub(super) fn begin_stream(&mut self) {
+        for cursors in self.0.values_mut() {
+            (cursors.read.sent, cursors.delivered.sent, cursors.sent_at) = (0, 0, None);
+        }
+    }
+
+    /// Takes out what was said of a conversation: it is in another shard.
+    pub(super) fn take_conversation(&mut self, conversation: &ConversationId) -> Self {
+        let mut taken = Self(self.0.extract_if(|(of, _), _| of == conversation).collect());
+        taken.begin_stream();
+        taken
+    }
+
+    pub(super) fn put(&mut self, taken: Self) {
+        self.0.extend(taken.0);
+    }
+
+    pub(super) fn is_empty(&self) -> bool {
+        self.0.is_empty()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::{ConversationKind, Durability, RegionId, ShardId, TenantId, UserId, ZoneId};
+
+    use super::*;
+
+    fn conversation(n: u8) -> ConversationId {
+        let shard =
+            ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
+        ConversationId { kind: ConversationKind::Group, shard, unique: [n; 16] }
+    }
+
+    fn push(receipts: &mut Receipts, session: u64, n: u8, read: bool, seq: u64) {
+        let (tenant, user) = (TenantId::new("t").unwrap(), UserId::new("ann").unwrap());
+        let actor = Actor { tenant, user, device: None };
+        let signal = Signal::Receipt { read, seq, private: false };
+        assert!(receipts.push(session, &actor, conversation(n), signal));
+    }
+
+    fn taken(receipts: &mut Receipts, now: Instant) -> Vec<(u8, bool, u64)> {
+        let mut taken: Vec<_> = receipts
+            .take(now)
+            .into_iter()
+            .map(|frame| match frame {
+                ToOwner::Signal {
+                    conversation, signal: Signal::Receipt { read, seq, .. }, ..
+                } => (conversation.unique[0], read, seq),
+                other => panic!("{other:?}"),
+            })
+            .collect();
+        taken.sort_unstable();
+        taken
+    }
+
+    #[test]
+    fn the_highest_of_a_second_is_sent_and_to_a_new_owner_what_was_said_lately() {
+        let (mut receipts, start) = (Receipts::default(), Instant::now());
+        let at = |ms| start + Duration::from_millis(ms);
+        push(&mut receipts, 1, 1, true, 5);
+        assert_eq!(taken(&mut receipts, at(0)), [(1, true, 5)]);
+        for seq in [6, 9, 7] {
+            push(&mut receipts, 1, 1, true, seq);
+        }
+        push(&mut receipts, 2, 1, false, 3);
+        assert_eq!(taken(&mut receipts, at(999)), [(1, false, 3)], "another session");
+        assert_eq!(taken(&mut receipts, at(1_000)), [(1, true, 9)]);
+        push(&mut receipts, 1, 1, true, 9);
+        assert!(taken(&mut receipts, at(2_000)).is_empty());
+        receipts.begin_stream();
+        assert_eq!(taken(&mut receipts, at(2_100)), [(1, false, 3), (1, true, 9)]);
+        assert!(taken(&mut receipts, at(12_099)).is_empty() && !receipts.is_empty());
+        assert!(taken(&mut receipts, at(12_100)).is_empty() && receipts.is_empty());
+    }
+
+    #[test]
+    fn a_conversation_that_moves_takes_its_receipts_along() {
+        let (mut here, mut there) = (Receipts::default(), Receipts::default());
+        let now = Instant::now();
+        push(&mut here, 1, 1, true, 5);
+        push(&mut here, 1, 2, true, 6);
+        here.take(now);
+        there.put(here.take_conversation(&conversation(1)));
+        assert_eq!(taken(&mut there, now), [(1, true, 5)]);
+        here.begin_stream();
+        assert_eq!(taken(&mut here, now), [(2, true, 6)]);
+    }
+}

@@ -1,0 +1,162 @@
+//! What edges ask of each other. The mesh finds the way, also where there is no direct link.
+//!
+//! An edge is asked to end a session whose user goes on at another one, and whether the ticket that
+//! the user has shown is used for the first time. And edges tell each other who is
+//! [there](crate::presence).
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use auth::{RESUME_TTL_S, ResumeTicket};
+use mesh::Channel;
+use tasks::Backoff;
+use tasks::clock::unix_ms;
+use wire::command::Refusal;
+use wire::presence::DevicePresence;
+use wire::stream::{NodeReply, NodeRequest, Purpose};
+use wire::{ErrorCode, NodeId, NodeRole};
+
+use super::Sessions;
+use crate::client::RESUMED_ELSEWHERE;
+
+/// The clocks of two edges may differ by so much.
+const CLOCK_SKEW_MS: u64 = 60_000;
+/// A client that resumes waits so long for the edge that it comes from.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+/// An edge that does not answer but lives is asked again for so long: by then it has missed the
+/// heartbeats of the session, and ends it by itself.
+const RETRY_PERIOD: Duration = Duration::from_secs(60);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
+
+/// What the device of a ticket had set, or why the ticket is refused.
+type Redeemed = Result<DevicePresence, Refusal>;
+
+/// Answers other edges for as long as the mesh runs.
+pub(crate) async fn serve(sessions: Arc<Sessions>) {
+    while let Some((peer, purpose, channel)) = sessions.env.mesh.accept().await {
+        match purpose {
+            Purpose::Control => {
+                let answering = answer(sessions.clone(), peer, channel);
+                sessions.env.tasks.spawn_until_stop("peer", answering);
+            }
+            Purpose::Presence => {
+                let presences = sessions.presences.clone();
+                let serving = async move { presences.serve(peer, channel).await };
+                sessions.env.tasks.spawn_until_stop("presence", serving);
+            }
+            // An edge owns no shard. Dropped, the channel is closed.
+            Purpose::Shard(_) | Purpose::Replica | Purpose::Feed { .. } | Purpose::Unknown(_) => {}
+            // The mesh hands these to the console.
+            Purpose::Report | Purpose::Service => {}
+        }
+    }
+}
+
+async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
+    let (mut sender, mut receiver) = channel.split();
+    while let Ok(Some(bytes)) = receiver.recv().await {
+        let answer = match NodeRequest::from_bytes(&bytes) {
+            Ok(NodeRequest::EndSession { rid, session, user, tenant, ticket, made_ms }) => {
+                let edge = sessions.env.node.clone();
+                let ticket = ResumeTicket { tenant, user, edge, session, number: ticket, made_ms };
+                match end(&sessions, &peer, &ticket) {
+                    Ok(device) => NodeReply::SessionEnded { rid, device },
+                    Err(refusal) => NodeReply::Done { rid, result: Err(refusal) },
+                }
+            }
+            Ok(NodeRequest::Handover { rid, .. }) => {
+                let refusal = Refusal::new(ErrorCode::Forbidden, "an edge serves no shard");
+                NodeReply::Done { rid, result: Err(refusal) }
+            }
+            Ok(NodeRequest::Unknown(unknown)) if unknown.is_skippable() => continue,
+            Ok(NodeRequest::Unknown(unknown)) => NodeReply::Unsupported { kind: unknown.kind },
+            Err(error) => {
+                tracing::warn!(%peer, %error, "malformed frame, closing a control channel");
+                return;
+            }
+        };
+        if sender.send(answer.to_bytes()).await.is_err() {
+            return;
+        }
+    }
+}
+
+fn end(sessions: &Sessions, peer: &NodeId, ticket: &ResumeTicket) -> Redeemed {
+    if peer.role != NodeRole::Edge {
+        return Err(Refusal::new(ErrorCode::Forbidden, "only edges end sessions"));
+    }
+    let age_ms = unix_ms().saturating_add(CLOCK_SKEW_MS).checked_sub(ticket.made_ms);
+    if age_ms.is_none_or(|age_ms| age_ms > RESUME_TTL_S * 1_000 + 2 * CLOCK_SKEW_MS) {
+        return Err(Refusal::new(ErrorCode::ResumeInvalid, "no ticket is of that time"));
+    }
+    end_here(sessions, ticket)
+}
+
+pub(crate) fn ticket_reused() -> Refusal {
+    Refusal::new(ErrorCode::ResumeInvalid, "the ticket was used before")
+}
+
+/// Uses a ticket of this edge, and ends its session if that is still open.
+fn end_here(sessions: &Sessions, ticket: &ResumeTicket) -> Redeemed {
+    let device =
+        sessions.auth.used_tickets.take(ticket).then(|| sessions.presences.hand_over(ticket));
+    let session = sessions.registry.find(ticket.session);
+    if let Some(session) = session.filter(|session| session.ticket == ticket.number) {
+        session.outbox.close(RESUMED_ELSEWHERE);
+    }
+    device.ok_or_else(ticket_reused)
+}
+
+/// Ends the session of a ticket at the edge that has made it, and says whether the ticket is used
+/// for the first time. None when that edge is gone, or does not answer in time; then it is told as
+/// soon as it can be.
+pub(crate) async fn end_session(
+    sessions: &Arc<Sessions>,
+    ticket: &ResumeTicket,
+) -> Option<Redeemed> {
+    if ticket.edge == sessions.env.node {
+        return Some(end_here(sessions, ticket));
+    }
+    let response = tokio::time::timeout(ANSWER_TIMEOUT, request_end(sessions, ticket)).await;
+    if let Ok(Some(redeemed)) = response {
+        return Some(redeemed);
+    }
+    if is_alive(sessions, ticket) {
+        tracing::info!(edge = %ticket.edge, "the edge of a resumed session does not answer, asking again");
+        let retry = retry(sessions.clone(), ticket.clone());
+        sessions.env.tasks.spawn_until_stop("end session", retry);
+    }
+    None
+}
+
+async fn retry(sessions: Arc<Sessions>, ticket: ResumeTicket) {
+    let retrying = async {
+        let mut backoff = BACKOFF;
+        while is_alive(&sessions, &ticket) && request_end(&sessions, &ticket).await.is_none() {
+            backoff.pause().await;
+        }
+    };
+    let _ = tokio::time::timeout(RETRY_PERIOD, retrying).await;
+}
+
+fn is_alive(sessions: &Sessions, ticket: &ResumeTicket) -> bool {
+    sessions.env.mesh.membership().borrow().is_alive(&ticket.edge)
+}
+
+/// One attempt. None: no answer.
+async fn request_end(sessions: &Sessions, ticket: &ResumeTicket) -> Option<Redeemed> {
+    if !is_alive(sessions, ticket) {
+        return None;
+    }
+    let ResumeTicket { tenant, user, edge, session, number, made_ms } = ticket.clone();
+    let channel = sessions.env.mesh.open(&edge, Purpose::Control).await.ok()?;
+    let (mut sender, mut receiver) = channel.split();
+    let request =
+        NodeRequest::EndSession { rid: 1, session, user, tenant, ticket: number, made_ms };
+    sender.send(request.to_bytes()).await.ok()?;
+    match NodeReply::from_bytes(&receiver.recv().await.ok()??) {
+        Ok(NodeReply::SessionEnded { rid: 1, device }) => Some(Ok(device)),
+        Ok(NodeReply::Done { rid: 1, result: Err(refusal) }) => Some(Err(refusal)),
+        Ok(_) | Err(_) => None,
+    }
+}

@@ -1,0 +1,86 @@
+//! A [`Cursor`] as the text that clients carry and do not look into.
+//!
+//! It is bound to its user by a digest, so that a text of another user, or a damaged one, is found
+//! out. It is no secret and no proof: whoever changes theirs changes what they are sent.
+
+use conversation::delivery::cursor::Cursor;
+use data_encoding::BASE64URL_NOPAD;
+use ring::digest::{Context, SHA256};
+use wire::command::Actor;
+use wire::{ErrorCode, codec};
+
+use crate::problem::Refused;
+
+/// A cursor is good for so long.
+const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
+const DIGEST_BYTES: usize = 8;
+
+pub(super) fn encode(actor: &Actor, cursor: &Cursor, now_ms: u64) -> String {
+    let mut fields = Vec::new();
+    codec::write(&(now_ms, cursor), &mut fields);
+    let mut bytes = digest(actor, &fields).to_vec();
+    bytes.extend_from_slice(&fields);
+    BASE64URL_NOPAD.encode(&bytes)
+}
+
+/// # Errors
+/// `cursor_expired`, or `bad_request` for what is no cursor of this user.
+pub(super) fn read(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Refused> {
+    let unknown = || Refused::bad_request("the cursor is not one that this user was given");
+    let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| unknown())?;
+    let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(unknown)?;
+    if claimed != digest(actor, fields) {
+        return Err(unknown());
+    }
+    let (issued_ms, cursor): (u64, Cursor) = codec::read(fields).map_err(|_| unknown())?;
+    if now_ms.saturating_sub(issued_ms) >= LIFETIME_MS {
+        return Err(expired("the cursor is older than a day"));
+    }
+    Ok(cursor)
+}
+
+/// The client starts anew: with its inbox, and events from now on.
+pub(super) fn expired(why: &str) -> Refused {
+    Refused::new(ErrorCode::CursorExpired, format!("{why}: read the inbox, and start without one"))
+}
+
+fn digest(actor: &Actor, fields: &[u8]) -> [u8; DIGEST_BYTES] {
+    let mut context = Context::new(&SHA256);
+    for part in [actor.tenant.as_str().as_bytes(), &[0], actor.user.as_str().as_bytes(), &[0]] {
+        context.update(part);
+    }
+    context.update(fields);
+    let digest = context.finish();
+    let (first, _) = digest.as_ref().split_at(DIGEST_BYTES);
+    first.try_into().expect("the length that was split off")
+}
+
+#[cfg(test)]
+mod tests {
+    use conversation::delivery::cursor::Tracker;
+    use wire::{TenantId, UserId};
+
+    use super::*;
+
+    const NOW_MS: u64 = 1_800_000_000_000;
+
+    fn actor(user: &str) -> Actor {
+        let (tenant, user) = (TenantId::new("demo").unwrap(), UserId::new(user).unwrap());
+        Actor { tenant, user, device: None }
+    }
+
+    #[test]
+    fn a_cursor_is_read_for_a_day_by_its_user_alone() {
+        let (ann, bob) = (actor("ann"), actor("bob"));
+        let cursor = Tracker::begin(NOW_MS, std::iter::empty(), None).cursor();
+        let text = encode(&ann, &cursor, NOW_MS);
+        let day = LIFETIME_MS;
+        assert_eq!(read(&ann, &text, NOW_MS + day - 1).unwrap(), cursor);
+        let code = |read: Result<Cursor, Refused>| read.err().map(|refused| refused.code);
+        assert_eq!(code(read(&ann, &text, NOW_MS + day)), Some(ErrorCode::CursorExpired));
+        assert_eq!(code(read(&bob, &text, NOW_MS)), Some(ErrorCode::BadRequest));
+        for wrong in ["", "x", "not base64!", &text[1..], &text[..text.len() - 2]] {
+            assert_eq!(code(read(&ann, wrong, NOW_MS)), Some(ErrorCode::BadRequest), "{wrong}");
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! `GET /v1/events`: server-sent events (HTML, section 9.2). `Last-Event-ID` is the cursor.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::extract::State;
+use axum::response::sse::{Event, Sse};
+use axum::response::{IntoResponse as _, Response};
+use futures_util::stream;
+use http::header::CACHE_CONTROL;
+use http::{HeaderMap, HeaderName, HeaderValue};
+use rand::Rng as _;
+use serde::Deserialize;
+use tasks::clock::unix_ms;
+use wire::client::request::PresenceChoice;
+
+use super::{Next, Reader, cursor};
+use crate::extract::UserWithParams;
+use crate::problem::Refused;
+use crate::shared::Shared;
+
+const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
+/// Tells nginx, and others that heed it, not to gather what is sent.
+const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
+/// Clients whose stream has ended come again after such a time, so that they do not come at once.
+const RETRY_MS: std::ops::Range<u64> = 500..2_000;
+
+/// Whose events.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct EventsParams {
+    device_id: Option<String>,
+    presence: Option<PresenceChoice>,
+}
+
+pub(crate) async fn events(
+    State(shared): State<Arc<Shared>>,
+    UserWithParams { user, parameters: EventsParams { device_id, presence } }: UserWithParams<
+        EventsParams,
+    >,
+    headers: HeaderMap,
+) -> Result<Response, Refused> {
+    let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());
+    let from = last.map(|last| cursor::read(&user.actor, last.to_str().unwrap_or("?"), unix_ms()));
+    let reader =
+        Reader::begin(shared, user.claims, (device_id, presence), from.transpose()?).await?;
+    let mut retry = Some(Duration::from_millis(rand::rng().random_range(RETRY_MS)));
+    let events = stream::unfold(reader, move |mut reader| {
+        let retry = retry.take();
+        async move {
+            let next = std::future::poll_fn(|cx| reader.poll_next(cx)).await?;
+            let event = encode(next, &reader);
+            let event = retry.into_iter().fold(event, Event::retry);
+            Some((Ok::<_, Infallible>(event), reader))
+        }
+    });
+    let mut response = Sse::new(events).into_response();
+    let headers = response.headers_mut();
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store, no-transform"));
+    headers.insert(BUFFERING, HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+fn encode(next: Next, reader: &Reader) -> Event {
+    match next {
+        Next::Ping => Event::default().comment("still here"),
+        Next::Event { kind, json } => {
+            // It can only be white space in the `meta` of a message, and would end the line.
+            let json = if json.contains('\r') { json.replace('\r', " ") } else { json };
+            Event::default().id(reader.cursor()).event(kind).data(json)
+        }
+    }
+}

@@ -1,0 +1,55 @@
+//! Conversations that a user has left lately. No session is attached to them any more, so a client
+//! that was between two requests then would never learn of it.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use conversation::delivery::Delivered as _;
+use conversation::delivery::cursor::{ChangeAt, Has};
+use futures_util::future::join_all;
+use wire::change::Event;
+use wire::command::{Delivery, Refusal};
+use wire::limits::HISTORY_PAGE_MAX;
+use wire::{ConversationId, UserId};
+
+use super::missing::{changes, search};
+use crate::outbox::encoded::Encoded;
+use crate::shared::Shared;
+
+/// The `conversation.left` of a user, and its place. None: the home does not answer.
+pub(super) type Leave = Option<(ChangeAt, Encoded)>;
+
+/// The leaves that the user's own stream has noted after `since_ms`, and no join since.
+pub(super) async fn since(
+    shared: &Arc<Shared>,
+    user: &UserId,
+    (stream, head_ver): (ConversationId, u64),
+    since_ms: u64,
+) -> Result<Vec<(ConversationId, Leave)>, Refusal> {
+    let mut ver = search(shared, stream, head_ver, Has::Until { ts_ms: since_ms }).await?;
+    let mut noted = BTreeMap::new();
+    while ver < head_ver {
+        let page = changes(shared, stream, ver, HISTORY_PAGE_MAX).await?;
+        ver = page.last().map_or(head_ver, |last| last.change.ver);
+        for Delivery { change, .. } in page.iter().filter(|it| it.change.ver <= head_ver) {
+            if let Event::Left(left) = &change.event {
+                noted.insert(left.conversation, (left.at_ver, change.ts_ms));
+            } else if let Event::Joined(joined) = &change.event {
+                noted.remove(&joined.conversation);
+            }
+        }
+    }
+    let read = |(id, (ver, ts_ms)): (ConversationId, (u64, u64))| async move {
+        let asked = changes(shared, id, ver.saturating_sub(1), 1);
+        let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, asked).await
+        else {
+            return Some((id, None));
+        };
+        // After the loss of a region another change may stand there.
+        let leave = page.pop().filter(|delivery| delivery.change.removes(user))?;
+        // With the time of the note, cursors name it for as long as it is found here.
+        let at = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
+        Some((id, Some((at, shared.dispatcher.encoder.encode(leave).seen_by(user)?))))
+    };
+    Ok(join_all(noted.into_iter().map(read)).await.into_iter().flatten().collect())
+}

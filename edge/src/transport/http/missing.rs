@@ -1,0 +1,111 @@
+//! What a client lacks that comes again with a cursor: after which change, for each conversation.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use conversation::delivery::cursor::{ChangeAt, Cursor, Has, Missing, NAMED_MAX};
+use futures_util::StreamExt as _;
+use futures_util::stream;
+use wire::ConversationId;
+use wire::client::request::SyncAfter;
+use wire::command::{Answer, Delivery, Query, Refusal};
+use wire::limits::SYNC_CHANGES;
+
+use super::Membership;
+use super::cursor::expired;
+use crate::problem::Refused;
+use crate::problem::internal;
+use crate::shared::Shared;
+
+/// Searches at once.
+const SEARCHES_MAX: usize = 8;
+/// Changes read at once by a search.
+const PAGE: u16 = 32;
+
+/// After which change the client lacks something. Conversations whose home does not say it are left
+/// out.
+///
+/// # Errors
+/// `cursor_expired` when too many conversations have changed.
+pub(super) async fn after(
+    shared: &Arc<Shared>,
+    memberships: &BTreeMap<ConversationId, Membership>,
+    from: &Cursor,
+    excluded: &mut BTreeSet<ConversationId>,
+) -> Result<BTreeMap<ConversationId, SyncAfter>, Refused> {
+    let missing_in = |(id, membership): (&ConversationId, &Membership)| {
+        let missing = from.missing(id, membership.head?);
+        // Nothing before the change that has made the user a member is theirs.
+        let joined_after = membership.at_ver.saturating_sub(1);
+        (missing != Missing::Nothing).then_some((*id, missing, joined_after))
+    };
+    let behind: Vec<_> = memberships.iter().filter_map(missing_in).collect();
+    let is_at_head =
+        |id, missing| memberships[id].head.is_some_and(|head| missing == Missing::After(head.ver));
+    let changed = behind.iter().filter(|(id, missing, _)| !is_at_head(id, *missing));
+    if changed.count() > 2 * NAMED_MAX {
+        return Err(expired("too many conversations have changed since"));
+    }
+    let searches = behind.into_iter().map(|(id, missing, joined_after)| async move {
+        let ver = match missing {
+            Missing::Nothing => return (id, None),
+            Missing::After(ver) => Ok(ver),
+            Missing::Search { up_to, has } => search(shared, id, up_to, has).await,
+        };
+        (id, ver.ok().map(|ver| SyncAfter::Ver(ver.max(joined_after))))
+    });
+    let searched: Vec<_> = stream::iter(searches).buffer_unordered(SEARCHES_MAX).collect().await;
+    let mut after = BTreeMap::new();
+    for (id, from) in searched {
+        match from {
+            Some(from) => drop(after.insert(id, from)),
+            None => drop(excluded.insert(id)),
+        }
+    }
+    Ok(after)
+}
+
+/// The last change that the client has, not after `up_to`. It reads backwards, and no further than
+/// a `sync` brings.
+pub(super) async fn search(
+    shared: &Arc<Shared>,
+    conversation: ConversationId,
+    up_to: u64,
+    has: Has,
+) -> Result<u64, Refusal> {
+    let (mut last_seen, mut first_missing) = (0, up_to + 1);
+    while last_seen + 1 < first_missing && up_to + 1 - first_missing <= SYNC_CHANGES {
+        let after_ver = last_seen.max(first_missing.saturating_sub(1 + u64::from(PAGE)));
+        let changes = changes(shared, conversation, after_ver, PAGE).await?;
+        let mut has_progressed = false;
+        for change in changes.iter().map(|delivery| &delivery.change) {
+            if change.ver >= first_missing {
+                break;
+            }
+            has_progressed = true;
+            let at = ChangeAt { ver: change.ver, epoch: change.epoch, ts_ms: change.ts_ms };
+            if has.includes(at) {
+                last_seen = change.ver;
+            } else {
+                first_missing = change.ver;
+                break;
+            }
+        }
+        if !has_progressed {
+            break;
+        }
+    }
+    Ok(first_missing - 1)
+}
+
+pub(super) async fn changes(
+    shared: &Shared,
+    id: ConversationId,
+    after_ver: u64,
+    limit: u16,
+) -> Result<Vec<Delivery>, Refusal> {
+    match shared.route.query(id, None, Query::Changes { after_ver, limit }).await? {
+        Answer::Changes { changes, .. } => Ok(changes),
+        _ => Err(internal()),
+    }
+}

@@ -1,0 +1,85 @@
+//! `GET /v1/poll`: the events after a cursor, or the first that come within a time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use axum::Json as JsonResponse;
+use axum::extract::State;
+use http::HeaderValue;
+use http::header::CACHE_CONTROL;
+use serde::Deserialize;
+use serde_json::value::RawValue;
+use tasks::clock::unix_ms;
+use tokio::time::{Instant, timeout_at};
+use wire::client::http::PollResponse;
+use wire::client::request::PresenceChoice;
+
+use super::{Next, Reader, cursor};
+use crate::extract::UserWithParams;
+use crate::problem::Refused;
+use crate::shared::Shared;
+
+/// The longest wait, and the one when none is asked for: shorter than proxies wait for an answer.
+const WAIT_MS_MAX: u64 = 30_000;
+const WAIT_MS_DEFAULT: u64 = 25_000;
+/// Events in one answer, and their bytes, about.
+const EVENTS_MAX: usize = 256;
+const BYTES_MAX: usize = 1024 * 1024;
+/// A client that has missed something waits so long for it, however short its wait.
+const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
+/// What comes so soon after another event goes with it.
+const BATCH_WINDOW: Duration = Duration::from_millis(20);
+
+/// What is asked for.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct PollParams {
+    cursor: Option<String>,
+    wait_ms: Option<u64>,
+    device_id: Option<String>,
+    presence: Option<PresenceChoice>,
+}
+
+pub(crate) async fn poll(
+    State(shared): State<Arc<Shared>>,
+    UserWithParams { user, parameters: PollParams { cursor, wait_ms, device_id, presence } }: UserWithParams<PollParams>,
+) -> Result<([(http::HeaderName, HeaderValue); 1], JsonResponse<PollResponse>), Refused> {
+    let wait_ms = wait_ms.unwrap_or(WAIT_MS_DEFAULT);
+    if wait_ms > WAIT_MS_MAX {
+        return Err(Refused::bad_request(format!("wait_ms is not within 0 and {WAIT_MS_MAX}")));
+    }
+    let from = cursor.map(|cursor| cursor::read(&user.actor, &cursor, unix_ms())).transpose()?;
+    let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
+    let events = collect_events(&mut reader, Duration::from_millis(wait_ms)).await;
+    let answer = PollResponse { events, cursor: reader.cursor() };
+    Ok(([(CACHE_CONTROL, HeaderValue::from_static("no-store"))], JsonResponse(answer)))
+}
+
+async fn collect_events(reader: &mut Reader, wait: Duration) -> Vec<Box<RawValue>> {
+    let (mut events, mut bytes) = (Vec::new(), 0);
+    let (mut presence_events, mut until) = (Vec::new(), Instant::now() + wait);
+    let missed_until = Instant::now() + CATCH_UP_WAIT;
+    while events.len() < EVENTS_MAX && bytes < BYTES_MAX {
+        let next = timeout_at(until, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
+        match next {
+            // Every session is told anew who is there: no reason to answer.
+            Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
+                presence_events.extend(RawValue::from_string(json).ok());
+            }
+            Ok(Some(Next::Event { kind, json })) if kind != "hello" => {
+                bytes += json.len();
+                events.extend(RawValue::from_string(json).ok());
+                until = Instant::now() + BATCH_WINDOW;
+            }
+            // Each poll would say it again.
+            Ok(Some(Next::Event { .. } | Next::Ping)) => {}
+            // However short the wait, what was missed comes first.
+            Err(_) if reader.is_behind && events.is_empty() && Instant::now() < missed_until => {
+                until = Instant::now() + BATCH_WINDOW;
+            }
+            Ok(None) | Err(_) => break,
+        }
+    }
+    events.extend(presence_events);
+    events
+}
