@@ -15,7 +15,8 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hearth_core_region::{Consumers, Core, CoreOptions, InboxNotifier};
+use consumer::Consumers;
+use hearth_core_region::{Core, CoreOptions, InboxNotifier};
 use mesh::{Mesh, MeshCa, MeshOptions};
 use store::embedded::{Embedded, EmbeddedOptions};
 use topology::World;

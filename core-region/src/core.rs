@@ -15,17 +15,17 @@ use wire::command::{Answer, MeshCommand, Refusal};
 use wire::version::Feature;
 use wire::{ConversationId, ConversationKind, ErrorCode, NodeId, RegionId, ShardId};
 
-use crate::consumers::Consumers;
 use crate::feed::relay::Relays;
 use crate::intake::{self, Intake};
+use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
-use crate::ownership::lease_renewal::LeaseRenewers;
 use crate::ownership::{Ownership, OwnershipOptions};
 use crate::replication::failover::{Failover, FailoverError, FailoverReport};
 use crate::replication::follower::Followers;
 use crate::replication::replica::Replica;
 use crate::replication::watermark;
 use crate::status::CoreStatus;
+use consumer::Consumers;
 use shard_client::{Response, ShardClient};
 
 /// What a core is started with.

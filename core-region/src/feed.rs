@@ -7,11 +7,8 @@
 //!
 //! Edges of another region watch through a [`relay`] there.
 
-pub(crate) mod log_tail;
-mod pages;
 pub(crate) mod relay;
 pub(crate) mod replay;
-pub(crate) mod stored_log;
 
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
@@ -23,7 +20,7 @@ use wire::signal::Signalled;
 use wire::stream::FromOwner;
 use wire::{ConversationId, ConversationKind, RegionId};
 
-use crate::intake::outbox::Outbox;
+use crate::outbox::Outbox;
 
 /// The watches of one shard in one term.
 pub(crate) struct Feed {
@@ -263,7 +260,7 @@ mod tests {
     use wire::{Durability, Epoch, ShardId, ZoneId};
 
     use super::*;
-    use crate::intake::outbox::Out;
+    use crate::outbox::Out;
 
     pub(super) fn conversation() -> ConversationId {
         let shard =

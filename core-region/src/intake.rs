@@ -8,7 +8,6 @@
 
 pub(crate) mod control;
 pub(crate) mod gate;
-pub(crate) mod outbox;
 mod replica;
 mod stream;
 
@@ -21,12 +20,11 @@ use topology::World;
 use tracing::Instrument;
 use wire::stream::Purpose;
 
-use self::control::HandoffSenders;
 use self::stream::Carried;
 use crate::feed::relay::Relays;
 use crate::limits::Limits;
-use crate::ownership::state::ShardTable;
 use crate::replication::replica::Replica;
+use crate::shard_table::{HandoffSenders, ShardTable};
 
 /// What every task of the intake shares.
 pub(crate) struct Intake {

@@ -1,39 +1,46 @@
-//! The node of a home region. It orders the messages of its shards, makes them durable, and feeds
-//! them to the edges.
+//! The core node of a home region. It orders the messages of its shards, makes them durable and
+//! delivers them to the edges.
 //!
-//! Modules stand in the order in which a message passes through them.
+//! Each module depends only on modules further down this table.
 //!
-//! | module | what it does | from -> to |
-//! |---|---|---|
-//! | [`intake`] | accepts streams, checks who may ask what | the mesh -> the owner task of a shard |
-//! | [`ownership`] | decides with the other cores which shards this core serves | membership, lease -> a term |
-//! | [`owner`] | one task a shard and term: decides, commits in groups, acknowledges, projects | requests -> the log |
-//! | [`feed`] | delivers committed changes to the streams that watch, encoded once | the log -> streams |
-//! | [`consumers`] | runs what follows the committed log inside the region | the log -> their effects |
-//! | [`replication`] | follows single-region shards of other regions; watermark, failover, salvage | other regions' logs -> projections here |
+//! | module | purpose |
+//! |---|---|
+//! | `intake` | accepts mesh streams and authorizes their requests |
+//! | `ownership` | claims and hands over shards, in agreement with the other cores |
+//! | `owner` | one task per shard and term: decides, commits in batches, acknowledges |
+//! | `feed` | delivers committed changes to subscribed streams, encoded once |
+//! | `inbox_notifier` | the log consumer that updates users' inboxes |
+//! | `replication` | follows single-region shards of other regions; watermark, failover, salvage |
+//! | `reads`, `projector` | read and write the projections of the log |
+//! | `lease_renewal` | renews the timed lease of this process |
+//! | `status`, `shard_table` | the state of each shard on this core |
+//! | `input`, `outbox` | the request and response queues of a stream |
 //!
-//! A core holds nothing that the log does not hold. It may be killed at any moment; the next owner
-//! of each shard goes on where its log ends. The rules stand in `conversation` and `topology`; this
-//! crate owns tasks, queues and clocks.
+//! All durable state is in the log. A core can be killed at any time, and the next owner of each
+//! shard continues from the end of its log. The rules are in `conversation` and `topology`; this
+//! crate owns the tasks, queues and clocks.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod clock;
-mod consumers;
 mod core;
 mod feed;
+mod inbox_notifier;
+mod input;
 mod intake;
+mod lease_renewal;
 mod limits;
+mod outbox;
 mod owner;
 mod ownership;
+mod projector;
+mod reads;
 mod replication;
-mod retry;
+mod shard_table;
 mod status;
 
 pub use crate::core::{Core, CoreOptions};
-pub use consumers::inbox_notifier::InboxNotifier;
-pub use consumers::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
-pub use feed::stored_log::{Followed, follow};
+pub use inbox_notifier::InboxNotifier;
 pub use limits::Limits;
 pub use replication::failover::{FailoverError, FailoverReport, ShardLossEstimate};
 pub use status::{ConsumerStatus, CoreStatus, FollowerStatus, ShardStatus, Stage};

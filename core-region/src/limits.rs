@@ -86,7 +86,7 @@ impl Default for Limits {
             projections_at_once: 64,
             reads_at_once: 64,
             deliveries_behind_replay: 4_096,
-            consumer_frames_open: 256,
+            consumer_frames_open: consumer::runner::FRAMES_OPEN_DEFAULT,
             checkpoint_every: Duration::from_millis(500),
             committed_every: Duration::from_millis(200),
             idle_fence_every: Duration::from_secs(1),

@@ -24,8 +24,6 @@
 //! | [`receipts`] | when receipts are committed and told |
 //! | [`relocation`], [`moves`] | conversations that leave this shard or come to it |
 //! | [`commit`] | frames being filled and written |
-//! | [`projector`] | writes committed frames to the projections, behind the acks |
-//! | [`reads`] | pages from the projections |
 //! | [`shedding`] | what is left undone while requests wait long |
 //! | [`trimmer`] | drops the old part of the log |
 
@@ -37,13 +35,10 @@ mod dedupe_lookup;
 mod dedupe_preload;
 mod dispatch;
 mod entry;
-pub(crate) mod input;
 mod load;
 mod message_lookup;
 mod moves;
-pub(crate) mod projector;
 mod query;
-pub(crate) mod reads;
 mod receipts;
 mod relocation;
 mod requests;
@@ -64,12 +59,12 @@ use topology::World;
 use wire::stream::StreamEnd;
 use wire::{NodeId, RegionId, ShardId, Slot};
 
-use crate::consumers::Consumers;
-use crate::intake::outbox::Outbox;
+use crate::input::{Ask, Input};
+use crate::lease_renewal::TimedLease;
 use crate::limits::Limits;
-use crate::owner::input::{Ask, Input};
-use crate::ownership::lease_renewal::TimedLease;
+use crate::outbox::Outbox;
 use crate::status::Progress;
+use consumer::Consumers;
 use shard_client::ShardClient;
 
 pub(crate) use task::OwnerTask;

@@ -5,9 +5,7 @@
 mod claim;
 mod company;
 mod handover;
-pub(crate) mod lease_renewal;
 mod runner;
-pub(crate) mod state;
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -20,13 +18,13 @@ use topology::World;
 use topology::placement::{self, FailedOver, Live, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
-use self::lease_renewal::LeaseRenewers;
 use self::runner::{Runner, RunnerOptions};
-use self::state::{ShardState, ShardTable};
-use crate::consumers::Consumers;
-use crate::intake::control::HandoffSenders;
+use crate::lease_renewal::LeaseRenewers;
 use crate::limits::Limits;
+use crate::shard_table::HandoffSenders;
+use crate::shard_table::{ShardState, ShardTable};
 use crate::status::{Progress, Stage};
+use consumer::Consumers;
 use shard_client::ShardClient;
 use store::Store;
 

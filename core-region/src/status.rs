@@ -2,12 +2,13 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use consumer::runner::LagObserver;
 use conversation::shard::Term;
 use limits::overload::Work;
 use tokio::sync::watch;
 use wire::{NodeId, ShardId, Slot};
 
-use crate::ownership::state::ShardState;
+use crate::shard_table::ShardState;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CoreStatus {
@@ -49,6 +50,18 @@ pub enum Stage {
     Serving,
     /// It serves nothing new and gives it to another.
     HandingOver,
+}
+
+impl ShardState {
+    pub(crate) fn stage(&self) -> Stage {
+        match self {
+            Self::Starting => Stage::Starting,
+            Self::Elsewhere { .. } => Stage::Elsewhere,
+            Self::Claiming => Stage::Claiming,
+            Self::Serving(_) => Stage::Serving,
+            Self::HandingOver(_) => Stage::HandingOver,
+        }
+    }
 }
 
 /// One shard on one core.
@@ -166,15 +179,6 @@ impl Progress {
         self.lock().shed = shed;
     }
 
-    pub(crate) fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool) {
-        let now = ConsumerStatus { name, lag_frames, is_failing };
-        let consumers = &mut self.lock().consumers;
-        match consumers.iter_mut().find(|consumer| consumer.name == name) {
-            Some(consumer) => *consumer = now,
-            None => consumers.push(now),
-        }
-    }
-
     pub(crate) fn projected(&self, projected: Slot) {
         self.lock().projected = projected.0;
     }
@@ -182,5 +186,16 @@ impl Progress {
     fn lock(&self) -> MutexGuard<'_, ShardStatus> {
         // Plain fields: a panic leaves them whole.
         self.status.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl LagObserver for Progress {
+    fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool) {
+        let now = ConsumerStatus { name, lag_frames, is_failing };
+        let consumers = &mut self.lock().consumers;
+        match consumers.iter_mut().find(|consumer| consumer.name == name) {
+            Some(consumer) => *consumer = now,
+            None => consumers.push(now),
+        }
     }
 }

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use auth::DevIssuer;
+use checker::Report;
 use client::{Client, Event, Events, Http, Read, TokenError, Tokens};
-use conversation::invariants::Report;
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 use wire::client::MessageContent;

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use conversation::invariants::{Checker, Observed};
+use checker::{Checker, Observed};
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::Socket;

@@ -2,7 +2,7 @@
 
 use std::sync::{Arc, Mutex};
 
-use conversation::invariants::{Checker, Observed};
+use checker::{Checker, Observed};
 use hearth_stories::http;
 use hearth_stories::mesh::Mesh;
 use hearth_stories::socket::{Got, Socket};

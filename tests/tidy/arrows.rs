@@ -7,6 +7,7 @@ use super::tree::members;
 const ARROWS: &[(&str, &[&str])] = &[
     ("wire", &[]),
     ("conversation", &["wire"]),
+    ("checker", &["wire"]),
     ("config", &[]),
     ("topology", &["config", "wire"]),
     ("tasks", &[]),
@@ -15,6 +16,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ("mesh", &["net", "tasks", "wire"]),
     ("shard-client", &["mesh", "tasks", "topology", "wire"]),
     ("store", &["conversation", "wire"]),
+    ("consumer", &["conversation", "shard-client", "store", "tasks", "wire"]),
     ("region-cache", &["tasks", "wire"]),
     ("auth", &["wire"]),
     ("static-files", &[]),
@@ -38,6 +40,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "core-region",
         &[
+            "consumer",
             "auth",
             "conversation",
             "limits",
@@ -55,7 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "conversation",
             "limits",
-            "core-region",
+            "consumer",
             "mesh",
             "net",
             "tasks",
@@ -109,6 +112,8 @@ const OF_A_SERVICE: &[&str] =
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[
     "allocator",
+    "checker",
+    "consumer",
     "static-files",
     "admin",
     "auth",

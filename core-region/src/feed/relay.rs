@@ -17,10 +17,10 @@ use wire::stream::{FromOwner, Purpose, ToOwner};
 use wire::{ConversationId, ErrorCode, NodeId, RegionId, ShardId};
 
 use super::Feed;
-use crate::intake::outbox::Outbox;
+use crate::input::TermHandle;
+use crate::input::{Ask, Input};
 use crate::limits::Limits;
-use crate::owner::input::{Ask, Input};
-use crate::ownership::state::TermHandle;
+use crate::outbox::Outbox;
 
 /// Frames to the owner that wait. Full: the edges are not read.
 const FRAMES_MAX: usize = 1_024;

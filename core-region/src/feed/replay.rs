@@ -9,9 +9,9 @@ use wire::change::Recorded;
 use wire::command::{Delivery, View};
 use wire::{ConversationId, Epoch, Slot};
 
-use crate::intake::outbox::Outbox;
-use crate::owner::projector::Projected;
-use crate::retry::retry_forever;
+use crate::outbox::Outbox;
+use consumer::Projected;
+use consumer::retry::retry_forever;
 
 /// Changes read at once.
 const PAGE: usize = 64;

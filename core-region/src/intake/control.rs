@@ -1,19 +1,14 @@
 //! The control channel: what nodes say to each other that concerns no conversation. An owner that
 //! gives a shard up tells its successor here, which claims at once instead of waiting for gossip.
 
-use std::collections::HashMap;
 use std::sync::Arc;
 
 use mesh::Channel;
-use tokio::sync::mpsc;
 use wire::command::Refusal;
 use wire::stream::{NodeReply, NodeRequest};
 use wire::{ErrorCode, NodeId, NodeRole, ShardId};
 
 use super::Intake;
-
-/// Where a handoff of a shard goes. Holds one; a second one says nothing new.
-pub(crate) type HandoffSenders = HashMap<ShardId, mpsc::Sender<NodeId>>;
 
 /// Serves the channel until the peer closes it.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {

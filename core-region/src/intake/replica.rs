@@ -7,8 +7,8 @@ use wire::command::{Actor, Query, Refusal};
 use wire::stream::{AsOf, FromOwner, ToOwner, ToReplica};
 use wire::{ConversationId, ErrorCode, NodeId};
 
-use super::outbox::Outcome;
 use super::{Intake, gate, stream};
+use crate::outbox::Outcome;
 
 /// Serves the channel until the edge closes it, one answer after the other.
 pub(super) async fn run(intake: Arc<Intake>, peer: NodeId, channel: Channel) {

@@ -16,9 +16,9 @@ use wire::stream::{FromOwner, StreamEnd, ToOwner, feed_frame};
 use wire::version::{self, Feature};
 use wire::{ConversationId, ErrorCode, NodeId, ShardId};
 
-use super::outbox::{Out, Outbox};
 use super::{Intake, gate};
-use crate::owner::input::{Ask, Input};
+use crate::input::{Ask, Input};
+use crate::outbox::{Out, Outbox};
 
 /// A feed frame is closed when it holds this many bytes of deliveries; one delivery always fits.
 const FEED_FRAME_BYTES: usize = 128 * 1024;
@@ -257,7 +257,7 @@ fn moved(
     frame.to_bytes()
 }
 
-pub(super) fn reply(rid: u64, outcome: super::outbox::Outcome) -> Bytes {
+pub(super) fn reply(rid: u64, outcome: crate::outbox::Outcome) -> Bytes {
     let bytes = FromOwner::Reply { rid, result: outcome }.to_bytes();
     if bytes.len() <= MESH_FRAME_BYTES {
         return bytes;

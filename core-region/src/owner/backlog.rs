@@ -5,9 +5,9 @@ use limits::fair_queue::FairQueue;
 use wire::command::{Command, MeshCommand, Refusal};
 use wire::{ErrorCode, NodeId, TenantId, UserId};
 
-use crate::intake::outbox::Outbox;
+use crate::input::{Ask, Input};
 use crate::limits::Limits;
-use crate::owner::input::{Ask, Input};
+use crate::outbox::Outbox;
 
 /// What a request takes beside the bytes of its frame.
 const REQUEST_BYTES: usize = 512;
@@ -111,7 +111,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::intake::outbox::Out;
+    use crate::outbox::Out;
 
     fn stream(peer: &str) -> Arc<Outbox> {
         Arc::new(Outbox::new(peer.parse().unwrap(), 99, 99))

@@ -14,7 +14,7 @@ use wire::{ConversationKind, Epoch, ErrorCode, Position, RegionId, ShardId, User
 
 use super::commit::batch::{Pending, PendingReply};
 use super::entry::Entry;
-use crate::intake::outbox::{Outbox, Outcome};
+use crate::outbox::{Outbox, Outcome};
 use crate::status::Progress;
 
 /// Where the answer to a request goes.

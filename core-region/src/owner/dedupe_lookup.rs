@@ -11,8 +11,8 @@ use wire::{ClientMsgId, ConversationId, UserId};
 use super::cache::CacheSlot;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched};
-use crate::owner::input::{Ask, Input};
-use crate::retry::retry_forever;
+use crate::input::{Ask, Input};
+use consumer::retry::retry_forever;
 
 /// Lookups under way ahead of their request's turn. The others are asked for when it comes.
 const LOOKUPS_MAX: usize = 1_024;

@@ -17,15 +17,15 @@ use super::dedupe_preload::DedupePreloads;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, Loader};
 use super::message_lookup::{self, MessageLookups};
-use super::projector::Projected;
 use super::query::Queries;
-use super::reads::Reads;
 use super::receipts::Receipts;
 use super::relocation::Relocation;
 use super::watch::{self, Watches};
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
-use crate::owner::input::{Ask, Input};
+use crate::input::{Ask, Input};
+use crate::reads::Reads;
+use consumer::Projected;
 
 pub(super) struct Dispatch {
     pub(super) decider: Decider,

@@ -16,7 +16,7 @@ use wire::{ConversationId, ConversationKind, Durability, ShardId};
 use super::dedupe_lookup::LookedUp;
 use super::dedupe_preload::Preloaded;
 use super::relocation::PendingOffer;
-use crate::retry::retry_forever;
+use consumer::retry::retry_forever;
 
 /// Changes read at once when a conversation is replayed.
 const CHANGES_MAX: usize = 1_024;

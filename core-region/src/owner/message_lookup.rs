@@ -14,9 +14,9 @@ use wire::ConversationId;
 use super::cache::CacheSlot;
 use super::entry::Entry;
 use super::load::{Fetch, Fetched, FoundMessage};
-use super::projector::Projected;
-use crate::owner::input::Ask;
-use crate::retry::retry_forever;
+use crate::input::Ask;
+use consumer::Projected;
+use consumer::retry::retry_forever;
 
 /// The lookups of one term.
 pub(super) struct MessageLookups {

@@ -19,8 +19,8 @@ use tokio::time::Instant;
 use wire::command::{Answer, MeshCommand};
 use wire::{ConversationId, Position, Slot};
 
-use crate::feed::log_tail::{CommittedLog, LogTail, Next, Page};
 use crate::replication::watermark::ReplicationWatermark;
+use consumer::log_tail::{CommittedLog, LogTail, Next, Page};
 use shard_client::{Request, Response, ShardClient, system_actor};
 
 /// The name of the cursor.

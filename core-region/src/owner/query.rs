@@ -10,9 +10,9 @@ use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, Slot, UserId};
 
 use super::decide::ReplyTo;
 use super::entry::Entry;
-use super::reads::inbox::Recent;
-use super::reads::thread::ThreadPage;
-use super::reads::{LINES_MAX, Page, Read, Reads};
+use crate::reads::inbox::Recent;
+use crate::reads::thread::ThreadPage;
+use crate::reads::{LINES_MAX, Page, Read, Reads};
 
 pub(super) struct Queries {
     pub(super) region: RegionId,

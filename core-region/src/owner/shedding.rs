@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use wire::command::{Query, Refusal};
 use wire::{ErrorCode, ShardId};
 
-use crate::owner::input::{Ask, Input};
+use crate::input::{Ask, Input};
 
 const ORDER: &[Work] = &[Work::Typing, Work::Receipts, Work::Reads];
 /// Whoever is refused may come again after so long.
@@ -134,7 +134,7 @@ mod tests {
     };
 
     use super::*;
-    use crate::intake::outbox::{Out, Outbox};
+    use crate::outbox::{Out, Outbox};
 
     const SHARD: ShardId =
         ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };

@@ -29,14 +29,14 @@ use super::requests::Requests;
 use super::shedding::Shedding;
 use super::trimmer::Trimmer;
 use super::{Ended, OwnerOptions, ShutdownNotice};
-use crate::consumers::runner;
-use crate::feed::log_tail::Publisher;
 use crate::feed::replay;
+use crate::input::{Ask, Input};
 use crate::limits::Limits;
-use crate::owner::input::{Ask, Input};
-use crate::owner::projector::Projector;
+use crate::projector::Projector;
 use crate::replication::watermark::ReplicationWatermark;
 use crate::status::Progress;
+use consumer::log_tail::Publisher;
+use consumer::runner;
 
 /// Requests taken from the queue in one turn.
 const INPUTS_AT_ONCE: usize = 256;
@@ -82,7 +82,8 @@ impl OwnerTask {
             Moves::start(tasks, log.clone(), watermark.clone(), options.shard_client.clone());
         progress.began(term);
         Trimmer::start(tasks, &log, &options);
-        runner::start(&options.consumers, &log, &options.shard_client, progress, limits, tasks);
+        let (observer, window) = (progress.clone(), limits.consumer_frames_open);
+        runner::start(&options.consumers, &log, &options.shard_client, observer, window, tasks);
         let (replays, replayed) = mpsc::channel(INPUTS_AT_ONCE);
         let relocation = Relocation::new(moves, watermark);
         let dispatch = Dispatch::new(&options, term, relocation, projected.clone(), replays);

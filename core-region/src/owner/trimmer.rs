@@ -23,7 +23,7 @@ use tasks::Tasks;
 use wire::{Durability, Position, RegionId, Slot};
 
 use super::{OwnerOptions, moves};
-use crate::feed::log_tail::CommittedLog;
+use consumer::log_tail::CommittedLog;
 
 /// An old row is found within this part of the time for which it is kept,
 const LOOKS: u32 = 256;

@@ -11,9 +11,9 @@ use wire::{ConversationId, ConversationKind, RegionId, Slot, UserId};
 
 use super::decide::ReplyTo;
 use super::entry::Entry;
-use super::projector::Projected;
 use crate::feed::Feed;
 use crate::feed::replay::{self, After};
+use consumer::Projected;
 
 /// Says where the conversation stands, and which of these users are members.
 pub(super) fn answer(entry: &Entry, to: ReplyTo, users: &[UserId]) {

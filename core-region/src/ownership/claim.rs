@@ -14,7 +14,7 @@ use store::{CoreKey, Mark, Store, StoreError};
 use wire::{NodeId, ShardId};
 
 use crate::clock;
-use crate::owner::projector::project_frames;
+use crate::projector::project_frames;
 
 /// Rows rewritten or projected at once.
 const ROWS_AT_ONCE: usize = 64;

@@ -18,10 +18,11 @@ use wire::stream::StreamEnd;
 use wire::{Durability, Epoch, NodeId, NodeRole, ShardId, Slot};
 
 use super::claim::{Claim, ClaimError};
-use super::state::{ShardState, TermHandle};
 use super::{DesiredOwner, OwnershipOptions, company, handover};
+use crate::input::TermHandle;
 use crate::owner::{Ended, OwnerOptions, OwnerTask, ShutdownNotice};
 use crate::replication::salvage::Salvager;
+use crate::shard_table::ShardState;
 use crate::status::Progress;
 
 /// A live owner is given this long to hand over before the shard is taken from it.

@@ -26,7 +26,7 @@ use wire::{Durability, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::policy::Policy;
 use crate::replication::follower::{acknowledged, followed};
-use crate::retry::retry_within;
+use consumer::retry::retry_within;
 
 /// Between two reads of the decisions.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

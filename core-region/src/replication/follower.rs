@@ -28,9 +28,9 @@ use topology::World;
 use topology::placement::{self, Live};
 use wire::{Durability, NodeId, Position, RegionId, ShardId, Slot};
 
-use crate::owner::projector::project_frames;
-use crate::replication::rebuild::{REBUILD_AFTER, Rebuild};
+use crate::projector::project_frames;
 use crate::status::FollowerStatus;
+use consumer::rebuild::{REBUILD_AFTER, Rebuild};
 
 /// Between two reads of a shard that is caught up.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

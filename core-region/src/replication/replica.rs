@@ -23,10 +23,10 @@ use wire::stream::AsOf;
 use wire::{ConversationId, Durability, Epoch, ErrorCode};
 
 use super::follower::Followers;
-use crate::intake::outbox::Outcome;
-use crate::owner::reads::inbox::Recent;
-use crate::owner::reads::thread::ThreadPage;
-use crate::owner::reads::{Page, Pages, Read};
+use crate::outbox::Outcome;
+use crate::reads::inbox::Recent;
+use crate::reads::thread::ThreadPage;
+use crate::reads::{Page, Pages, Read};
 use shard_client::ShardClient;
 
 /// Changes that are looked at for one answer, at most. Their rows are small, and are read once: who

@@ -18,8 +18,8 @@ use wire::change::{Change, Recorded};
 use wire::command::Refusal;
 use wire::{ConversationId, Epoch, NodeId, ShardId};
 
-use crate::intake::outbox::{Out, Outbox};
-use crate::owner::input::{Ask, Input};
+use crate::input::{Ask, Input};
+use crate::outbox::{Out, Outbox};
 use crate::status::Progress;
 
 /// Changes offered and not answered.

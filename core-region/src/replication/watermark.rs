@@ -13,9 +13,9 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use wire::{Durability, Position, RegionId, ShardId, Slot};
 
-use crate::feed::log_tail::CommittedLog;
-use crate::owner::projector::Projected;
 use crate::replication::follower::{acknowledged, followed};
+use consumer::Projected;
+use consumer::log_tail::CommittedLog;
 
 /// Between two reads of the followers' marks, while somebody waits.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);

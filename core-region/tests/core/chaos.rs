@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use conversation::invariants::{Checker, Observed};
+use checker::{Checker, Observed};
 use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use store::simulated::Weather;

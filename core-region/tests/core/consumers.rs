@@ -5,10 +5,9 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use async_trait::async_trait;
+use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
 use conversation::log::LogFrame;
-use hearth_core_region::{
-    Consumer, ConsumerContext, ConsumerError, ConsumerStatus, Consumers, Done,
-};
+use hearth_core_region::ConsumerStatus;
 use tokio::sync::watch;
 
 use super::edge::{actor, send};

@@ -6,7 +6,8 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use hearth_core_region::{Consumers, Core, CoreOptions, InboxNotifier, Limits, ShardStatus};
+use consumer::Consumers;
+use hearth_core_region::{Core, CoreOptions, InboxNotifier, Limits, ShardStatus};
 use mesh::{Mesh, MeshCa, MeshOptions};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions};

@@ -1,7 +1,7 @@
 //! A shard is followed from the store, in a region that does not serve it.
 
+use consumer::{Followed, follow};
 use futures_util::stream::{BoxStream, StreamExt as _};
-use hearth_core_region::{Followed, follow};
 use tasks::Tasks;
 use wire::{Position, RegionId};
 

@@ -28,7 +28,6 @@
 //! | [`edge_cursor`] | which change an edge delivers next |
 //! | [`delivery`] | which subscriber at an edge gets it, and when |
 //! | [`presence`] | who is there, and who is told |
-//! | [`invariants`] | what must hold over everything that clients saw |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -40,7 +39,6 @@ pub mod delivery;
 pub mod directory;
 pub mod edge_cursor;
 pub mod inbox;
-pub mod invariants;
 pub mod log;
 pub mod moving;
 pub mod people;
@@ -48,6 +46,7 @@ pub mod presence;
 pub mod projection;
 pub mod rebuild;
 pub mod receipts;
+mod redact;
 pub mod request_queue;
 pub mod roles;
 pub mod sequencer;

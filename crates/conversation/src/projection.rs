@@ -54,7 +54,7 @@ use crate::dedupe::{Seen, fingerprint_of_message};
 use crate::inbox::activity::told_on_joining;
 use crate::log::LogFrame;
 use crate::moving::{Location, stamp};
-use crate::sequencer::without_content;
+use crate::redact::without_content;
 
 pub use self::activity::ActivityRow;
 pub use self::change::{ChangeEntry, ChangeRow, Content, What, with_messages};

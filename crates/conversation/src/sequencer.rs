@@ -52,7 +52,6 @@ pub use amend::{Needed, check_amendment};
 pub use draft::check_draft;
 pub use loaded::{LoadedConversation, LoadedSegment};
 pub use targets::LoadedMessage;
-pub(crate) use targets::without_content;
 
 /// A conversation as its owner knows it: everything committed, and what is in flight.
 #[derive(Clone, Debug)]

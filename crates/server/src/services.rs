@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, anyhow};
-use core_region::Consumers;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use mesh::Mesh;
 use net::Net;
 use serde::Deserialize;
+use service::Consumers;
 use service::{Egress, Service, Site, SiteOptions, StartError};
 use store::Store;
 use topology::World;

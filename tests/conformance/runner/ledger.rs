@@ -1,6 +1,6 @@
-//! What was sent in a lane, and the verdict of `conversation::invariants` on what came of it.
+//! What was sent in a lane, and the verdict of `checker` on what came of it.
 
-use conversation::invariants::{Checker, Observed};
+use checker::{Checker, Observed};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use wire::{ClientMsgId, ConversationId, Durability, Epoch, UserId};

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
+use checker::{Checker, Observed};
 use client::Event;
-use conversation::invariants::{Checker, Observed};
 use wire::client::event::MessagePayload;
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId};
 

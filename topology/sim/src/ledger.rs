@@ -6,7 +6,7 @@ mod presence;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use conversation::invariants::{Checker, Count, Observed, body_hash};
+use checker::{Checker, Count, Observed, body_hash};
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::{ClientMsgId, ConversationId, Epoch, MessageId, RegionId, UserId};
 

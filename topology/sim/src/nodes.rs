@@ -8,7 +8,8 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use anyhow::Context as _;
 use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
-use core_region::{Consumers, Core, CoreOptions, InboxNotifier};
+use consumer::Consumers;
+use core_region::{Core, CoreOptions, InboxNotifier};
 use edge::{Edge, EdgeOptions, Site};
 use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;

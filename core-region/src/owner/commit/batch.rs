@@ -12,7 +12,7 @@ use wire::limits::LOG_FRAME_BYTES;
 use wire::receipt::Receipt;
 use wire::{ConversationKind, Epoch, Slot};
 
-use crate::intake::outbox::{Outbox, Outcome};
+use crate::outbox::{Outbox, Outcome};
 
 /// The share of a frame that changes of user streams may have.
 const NOTE_BYTES_MAX: usize = LOG_FRAME_BYTES / 4;

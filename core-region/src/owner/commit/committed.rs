@@ -8,8 +8,8 @@ use conversation::log::LogFrame;
 use tokio::sync::watch;
 use wire::Slot;
 
-use crate::feed::log_tail::Publisher;
-use crate::owner::projector::Projector;
+use crate::projector::Projector;
+use consumer::log_tail::Publisher;
 
 /// The committed frames of one term.
 pub(in crate::owner) struct Committed {

@@ -17,7 +17,7 @@ use wire::command::Refusal;
 use wire::{Epoch, ErrorCode, ShardId, Slot};
 
 use crate::clock;
-use crate::ownership::lease_renewal::TimedLease;
+use crate::lease_renewal::TimedLease;
 
 /// Pause before an append or a fence read with unknown outcome is repeated; it doubles each time.
 const RETRY_BACKOFF: Duration = Duration::from_millis(20);

@@ -5,8 +5,8 @@ use std::sync::atomic::{AtomicI64, AtomicU64, Ordering::Relaxed};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
+use checker::{Checker, Observed};
 use client::Ack;
-use conversation::invariants::{Checker, Observed};
 use hdrhistogram::Histogram;
 use tokio::time::Instant;
 use wire::client::event::MessagePayload;
@@ -269,7 +269,7 @@ impl Ledger {
 
     /// These observers should have seen everything of these conversations. What was found, now that
     /// all is told.
-    pub(super) fn report(&self, observers: &[String]) -> conversation::invariants::Report {
+    pub(super) fn report(&self, observers: &[String]) -> checker::Report {
         let mut inner = self.lock();
         for conversation in self.plan.files.iter().filter_map(|file| file.conversation) {
             for observer in observers {

@@ -4,12 +4,12 @@ use std::fmt::Write as _;
 use std::path::Path;
 use std::time::Duration;
 
+use checker::Report;
 use cli_io::out;
 use client::Http;
 use control_api::RegionState;
 use control_api::access::Access;
 use control_api::client::Control;
-use conversation::invariants::Report;
 use serde::Serialize;
 use wire::{ConversationId, DeviceId, UserId};
 

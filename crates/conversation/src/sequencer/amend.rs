@@ -16,10 +16,11 @@ use wire::limits::{EMOJI_BYTES, REACTION_KINDS};
 use wire::message::{Draft, Message, Revision};
 use wire::{ClientMsgId, ConversationKind, ErrorCode, UserId};
 
-use super::targets::{LoadedMessage, Sent, Target, without_content};
+use super::targets::{LoadedMessage, Sent, Target};
 use super::{Conversation, Decision, Outcome, check_draft, not_found};
 use crate::dedupe::{Seen, fingerprint_of_amendment};
 use crate::moving::DecisionContext;
+use crate::redact::without_content;
 use crate::roles;
 
 /// A message that a decision depends on, and the user whose reactions to it matter.

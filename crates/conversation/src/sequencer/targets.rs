@@ -5,9 +5,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use crate::redact::without_text;
 use smol_str::SmolStr;
 use wire::change::{Change, Reacted, Recorded, Revised};
-use wire::message::{Body, Draft, Message};
+use wire::message::Message;
 use wire::{Epoch, UserId};
 
 use crate::dedupe::fingerprint_of_message;
@@ -177,23 +178,4 @@ impl Sent {
         let message = without_text(message.clone());
         Some(Self { ver, epoch, ts_ms, message, fingerprint })
     }
-}
-
-/// Its body, mentions, `meta` and attachments are gone.
-pub(crate) fn without_content(mut message: Message) -> Message {
-    message.draft.attachments = Vec::new();
-    without_text(message)
-}
-
-/// Its body, mentions and `meta` are gone.
-fn without_text(message: Message) -> Message {
-    let draft = Draft {
-        body: Body::Text(String::new()),
-        mentions: Vec::new(),
-        meta: None,
-        ..message.draft
-    };
-    // A hook's `username` is content too.
-    let device = message.device.filter(|_| !message.sender.is_hook());
-    Message { draft, device, ..message }
 }

@@ -32,9 +32,7 @@ use std::sync::Arc;
 
 pub use cache::Cache;
 pub use call::{Call, Handler, Reply};
-pub use core_region::{
-    Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow,
-};
+pub use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Followed, follow};
 pub use egress::{Chosen, Egress, EgressError, retry_after};
 pub use shard_client::calls::{Body, CHUNK_BYTES, body};
 pub use site::{Site, SiteOptions};

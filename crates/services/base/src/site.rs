@@ -4,7 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use core_region::Followed;
+use consumer::Followed;
 use futures_util::stream::BoxStream;
 use mesh::Mesh;
 use net::Net;
@@ -103,11 +103,11 @@ impl Site {
         Ok(Reply { status, headers, body })
     }
 
-    /// The committed frames of any shard of a zone of this region: see [`core_region::follow`]. The
+    /// The committed frames of any shard of a zone of this region: see [`consumer::follow`]. The
     /// stream ends only when the node stops.
     #[must_use]
     pub fn follow(&self, shard: ShardId, from: Option<Position>) -> BoxStream<'static, Followed> {
-        core_region::follow(self.store.clone(), shard, from, &self.tasks)
+        consumer::follow(self.store.clone(), shard, from, &self.tasks)
     }
 
     /// The table that belongs to a zone and to no tenant.

@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use core_region::Consumers;
+use consumer::Consumers;
 use shard_client::ShardClient;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout_at};

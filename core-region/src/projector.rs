@@ -23,6 +23,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
+use consumer::Projected;
 use conversation::log::LogFrame;
 use conversation::projection::{self, StampedRow};
 use futures_util::stream::{FuturesOrdered, StreamExt};
@@ -51,49 +52,6 @@ pub(crate) struct Projector {
     committed: watch::Sender<Slot>,
     projected: Projected,
     finish: Option<oneshot::Sender<oneshot::Sender<()>>>,
-}
-
-/// The slot before which everything is projected. Cheap to clone.
-#[derive(Clone)]
-pub(crate) struct Projected {
-    slot: watch::Receiver<Slot>,
-    wanted: Arc<watch::Sender<Slot>>,
-}
-
-impl Projected {
-    /// With its other ends: how far the log is projected, and how far somebody wants it.
-    pub(crate) fn channel(start: Slot) -> (Self, watch::Sender<Slot>, watch::Receiver<Slot>) {
-        let (projected, slot) = watch::channel(start);
-        let (wanted, wanted_in) = watch::channel(start);
-        (Self { slot, wanted: Arc::new(wanted) }, projected, wanted_in)
-    }
-
-    pub(crate) fn slot(&self) -> Slot {
-        *self.slot.borrow()
-    }
-
-    /// Hurries the projector: somebody waits for everything before this slot.
-    pub(crate) fn want(&self, slot: Slot) {
-        if self.slot() < slot {
-            self.wanted.send_if_modified(|wanted| {
-                let is_more = *wanted < slot;
-                *wanted = slot.max(*wanted);
-                is_more
-            });
-        }
-    }
-
-    /// Hurries the projector, and waits until everything before this slot is projected. An error
-    /// when the term is over.
-    pub(crate) async fn reach(&mut self, slot: Slot) -> Result<(), watch::error::RecvError> {
-        self.want(slot);
-        self.slot.wait_for(|projected| *projected >= slot).await.map(|_| ())
-    }
-
-    /// For those who hurry nothing.
-    pub(crate) fn watch(&self) -> watch::Receiver<Slot> {
-        self.slot.clone()
-    }
 }
 
 impl Projector {

@@ -10,8 +10,7 @@ use tokio_util::sync::CancellationToken;
 use wire::ShardId;
 
 use super::{Consumers, runner};
-use crate::feed::stored_log::StoredLog;
-use crate::limits::Limits;
+use crate::stored_log::StoredLog;
 
 impl Consumers {
     /// Runs them on a shard that another node serves, term after term, until `stop` is cancelled.
@@ -23,9 +22,14 @@ impl Consumers {
         shard_client: &ShardClient,
         stop: &CancellationToken,
     ) {
-        let limits = Limits::default();
         while let Some(stored) = stop.run_until_cancelled(StoredLog::open(store, shard)).await {
-            let runners = join_all(runner::all(self, stored.log(), shard_client, None, &limits));
+            let runners = join_all(runner::all(
+                self,
+                stored.log(),
+                shard_client,
+                None,
+                runner::FRAMES_OPEN_DEFAULT,
+            ));
             let term = async {
                 stop.run_until_cancelled(stored.poll()).await;
                 stored.log().over.cancel();

@@ -13,6 +13,8 @@
 //! at new seqs, marked as recovered. At the end every acknowledged message stands once, and exactly
 //! the messages that came back are marked.
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fmt;
 

@@ -16,25 +16,32 @@ use tasks::{Backoff, Tasks};
 use wire::{Position, ShardId};
 
 use super::{Consumer, ConsumerContext, ConsumerError, Consumers, Done, Make};
-use crate::feed::log_tail::{CommittedLog, LogTail, Next, Page};
-use crate::limits::Limits;
-use crate::status::Progress;
+use crate::log_tail::{CommittedLog, LogTail, Next, Page};
 use shard_client::ShardClient;
 
 const RETRY_BACKOFF: Duration = Duration::from_millis(200);
 const RETRY_BACKOFF_MAX: Duration = Duration::from_secs(10);
 const LAG_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Default limit on the frames of one shard that a consumer processes concurrently.
+pub const FRAMES_OPEN_DEFAULT: usize = 256;
+
+/// Receives the status of the consumers of one shard.
+pub trait LagObserver: Send + Sync {
+    /// Records how many committed frames a consumer has not finished, and whether it is failing.
+    fn consumer(&self, name: &'static str, lag_frames: u64, is_failing: bool);
+}
+
 /// Starts all consumers of a term.
-pub(crate) fn start(
+pub fn start(
     consumers: &Consumers,
     log: &CommittedLog,
     shard_client: &ShardClient,
-    progress: &Arc<Progress>,
-    limits: &Limits,
+    progress: Arc<dyn LagObserver>,
+    frames_open_max: usize,
     tasks: &Tasks,
 ) {
-    for runner in all(consumers, log, shard_client, Some(progress), limits) {
+    for runner in all(consumers, log, shard_client, Some(&progress), frames_open_max) {
         tasks.spawn("consumer", runner);
     }
 }
@@ -44,8 +51,8 @@ pub(super) fn all(
     consumers: &Consumers,
     log: &CommittedLog,
     shard_client: &ShardClient,
-    progress: Option<&Arc<Progress>>,
-    limits: &Limits,
+    progress: Option<&Arc<dyn LagObserver>>,
+    frames_open_max: usize,
 ) -> Vec<BoxFuture<'static, ()>> {
     let mut runners = Vec::new();
     for make in &consumers.makes {
@@ -61,7 +68,7 @@ pub(super) fn all(
                 shard_client: shard_client.clone(),
             },
             progress: progress.cloned(),
-            frames_open_max: limits.consumer_frames_open.max(1),
+            frames_open_max: frames_open_max.max(1),
             lag: lag_gauge(name, log.shard),
         };
         runners.push(runner.run().boxed());
@@ -79,7 +86,7 @@ struct Runner {
     log: CommittedLog,
     context: ConsumerContext,
     /// None outside the owner.
-    progress: Option<Arc<Progress>>,
+    progress: Option<Arc<dyn LagObserver>>,
     frames_open_max: usize,
     lag: metrics::Gauge,
 }

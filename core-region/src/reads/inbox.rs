@@ -11,7 +11,7 @@ use wire::limits::ACTIVITIES_PER_NOTE;
 use wire::{ConversationId, UserId};
 
 use super::{Pages, READ_TIMEOUT};
-use crate::retry::retry_within;
+use consumer::retry::retry_within;
 
 /// With fewer reads to spare, a user's own stream is not told what a search has learned.
 const LEARNED_MIN: usize = 32;

@@ -7,9 +7,8 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use wire::{NodeId, ShardId};
 
+use crate::input::TermHandle;
 use crate::limits::Limits;
-use crate::owner::input::Input;
-use crate::status::Stage;
 
 /// What this core does for one shard.
 #[derive(Clone, Debug)]
@@ -28,16 +27,6 @@ pub(crate) enum ShardState {
 }
 
 impl ShardState {
-    pub(crate) fn stage(&self) -> Stage {
-        match self {
-            Self::Starting => Stage::Starting,
-            Self::Elsewhere { .. } => Stage::Elsewhere,
-            Self::Claiming => Stage::Claiming,
-            Self::Serving(_) => Stage::Serving,
-            Self::HandingOver(_) => Stage::HandingOver,
-        }
-    }
-
     /// Who serves the shard, as far as the core `here` knows.
     pub(crate) fn owner(&self, here: &NodeId) -> Option<NodeId> {
         match self {
@@ -65,12 +54,8 @@ impl ShardState {
     }
 }
 
-/// The way into the owner task of a shard in one term.
-#[derive(Clone, Debug)]
-pub(crate) struct TermHandle {
-    /// Full: the sender waits. Closed: the term is over.
-    pub(crate) inputs: mpsc::Sender<Input>,
-}
+/// Where a handoff of a shard goes. Holds one; a second one says nothing new.
+pub(crate) type HandoffSenders = HashMap<ShardId, mpsc::Sender<NodeId>>;
 
 /// The state of every shard that this core may have to serve.
 pub(crate) struct ShardTable {

@@ -20,8 +20,8 @@ use wire::change::Event;
 use wire::command::{Actor, MeshCommand};
 use wire::{ConversationId, ConversationKind, RegionId, Slot};
 
-use crate::consumers::{ConsumerContext, ConsumerError};
-use crate::retry::retry_forever;
+use consumer::retry::retry_forever;
+use consumer::{ConsumerContext, ConsumerError};
 
 /// Conversations whose last message is remembered. Of others it is read.
 const SENT_MAX: NonZeroUsize = NonZeroUsize::new(16_384).expect("not zero");

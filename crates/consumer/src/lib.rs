@@ -7,9 +7,16 @@
 //! the owner publishes into a ring and goes on. The core names no consumer; whoever assembles it
 //! hands over a [`Consumers`].
 
+#![cfg_attr(test, allow(clippy::unwrap_used))]
+
 mod detached;
-pub(crate) mod inbox_notifier;
-pub(crate) mod runner;
+pub mod log_tail;
+mod pages;
+mod projected;
+pub mod rebuild;
+pub mod retry;
+pub mod runner;
+mod stored_log;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -17,13 +24,14 @@ use std::time::Duration;
 use async_trait::async_trait;
 use conversation::log::LogFrame;
 use futures_util::future::BoxFuture;
+use shard_client::{Request, Response, ShardClient};
 use store::{Store, StoreError};
 use tokio::sync::OwnedSemaphorePermit;
 use wire::command::{Actor, Answer, MeshCommand, Refusal};
 use wire::{ConversationId, ShardId, Slot, TenantId, UserId};
 
-use crate::owner::projector::Projected;
-use shard_client::{Request, Response, ShardClient};
+pub use projected::Projected;
+pub use stored_log::{Followed, follow};
 
 /// Pause before a command that was refused for now is sent again.
 const REFUSED_BACKOFF: Duration = Duration::from_secs(1);
@@ -73,10 +81,10 @@ pub enum ConsumerError {
 /// What a consumer works with.
 #[derive(Clone)]
 pub struct ConsumerContext {
-    pub(crate) shard: ShardId,
-    pub(crate) store: Arc<dyn Store>,
-    pub(crate) projected: Projected,
-    pub(crate) shard_client: ShardClient,
+    shard: ShardId,
+    store: Arc<dyn Store>,
+    projected: Projected,
+    shard_client: ShardClient,
 }
 
 impl ConsumerContext {
@@ -104,7 +112,7 @@ impl ConsumerContext {
 
     /// Sends a command to the owner of its conversation and waits for nothing. `permit` bounds what
     /// is sent so: it is held until the answer comes.
-    pub(crate) fn tell(
+    pub fn tell(
         &self,
         conversation: ConversationId,
         actor: Actor,
@@ -136,7 +144,7 @@ impl ConsumerContext {
 
     /// As [`ConsumerContext::ask`], in whatever shard the conversation is now, and again when it is
     /// refused for now: an owner may be too old for the command.
-    pub(crate) async fn ask_until_answered(
+    pub async fn ask_until_answered(
         &self,
         conversation: ConversationId,
         actor: Actor,
@@ -234,7 +242,7 @@ impl Consumers {
     }
 
     /// The names of their cursors.
-    pub(crate) fn names(&self) -> impl Iterator<Item = &'static str> {
+    pub fn names(&self) -> impl Iterator<Item = &'static str> {
         self.makes.iter().map(|make| make().name())
     }
 }

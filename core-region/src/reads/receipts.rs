@@ -7,7 +7,7 @@ use wire::limits::SIGNAL_MEMBERS;
 use wire::{ConversationId, ConversationKind, UserId};
 
 use super::{Pages, READ_TIMEOUT};
-use crate::retry::retry_within;
+use consumer::retry::retry_within;
 
 impl Pages {
     /// Of a large conversation the reader alone; how many have read `seq` in any.

@@ -17,7 +17,7 @@ use wire::change::Event;
 
 use super::pace::Pace;
 use super::{Note, ask};
-use crate::consumers::ConsumerContext;
+use consumer::ConsumerContext;
 
 /// Paced notes without an answer, sent or not. Full: all hurry, and later frames wait.
 const NOTES_MAX: usize = 16_384;

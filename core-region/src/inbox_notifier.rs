@@ -26,8 +26,8 @@ use wire::{ConversationId, ConversationKind, Slot, TenantId, UserId};
 use self::activity::ActivityNotes;
 use self::pace::Pace;
 use self::paced::PacedFrames;
-use super::{Consumer, ConsumerContext, ConsumerError, Done};
-use crate::retry::retry_forever;
+use consumer::retry::retry_forever;
+use consumer::{Consumer, ConsumerContext, ConsumerError, Done};
 
 /// Conversations whose facts are remembered.
 const FACTS_MAX: NonZeroUsize = NonZeroUsize::new(4_096).expect("not zero");

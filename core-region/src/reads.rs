@@ -20,9 +20,9 @@ use wire::{ConversationId, ErrorCode, Slot, UserId};
 
 use self::inbox::Recent;
 use self::thread::ThreadPage;
-use crate::intake::outbox::{Outbox, Outcome};
-use crate::owner::projector::Projected;
-use crate::retry::retry_within;
+use crate::outbox::{Outbox, Outcome};
+use consumer::Projected;
+use consumer::retry::retry_within;
 use shard_client::ShardClient;
 
 /// A read that takes longer is refused; the edge may ask again.

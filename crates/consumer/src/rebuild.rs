@@ -12,11 +12,11 @@ use store::{ConversationRef, Store, StoreError};
 use wire::{ConversationId, Position};
 
 /// A committed row that is missing for this long was trimmed.
-pub(crate) const REBUILD_AFTER: Duration = Duration::from_secs(5);
+pub const REBUILD_AFTER: Duration = Duration::from_secs(5);
 const CHANGES_AT_ONCE: usize = 256;
 
 /// The frames of one gap, in the order in which their conversations are found.
-pub(crate) struct Rebuild {
+pub struct Rebuild {
     store: Arc<dyn Store>,
     gap: Gap,
     met: VecDeque<ConversationRef>,
@@ -48,7 +48,7 @@ struct Reading {
 
 /// Why there is no next frame now.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum NotNow {
+pub enum NotNow {
     #[error(transparent)]
     Store(#[from] StoreError),
     #[error("change {ver} of {conversation} is not there")]
@@ -57,7 +57,7 @@ pub(crate) enum NotNow {
 
 impl Rebuild {
     /// From the projections of this store.
-    pub(crate) fn new(store: Arc<dyn Store>, gap: Gap) -> Self {
+    pub fn new(store: Arc<dyn Store>, gap: Gap) -> Self {
         tracing::warn!(
             shard = %gap.shard,
             from = gap.from.0,
@@ -70,13 +70,13 @@ impl Rebuild {
     }
 
     /// Where the consumer goes on in the log when there is no frame left.
-    pub(crate) fn end(&self) -> Position {
+    pub fn end(&self) -> Position {
         self.gap.end()
     }
 
     /// The next frame; none at the end. After an error it may be called again, and misses nothing.
     /// Not cancel safe: a dropped future may take frames with it; begin a new rebuild then.
-    pub(crate) async fn next(&mut self) -> Result<Option<LogFrame>, NotNow> {
+    pub async fn next(&mut self) -> Result<Option<LogFrame>, NotNow> {
         loop {
             if let Some(frame) = self.frames.pop_front() {
                 self.count += 1;

@@ -3,13 +3,21 @@
 
 use std::sync::Arc;
 
+use tokio::sync::mpsc;
 use tokio::time::Instant;
 use wire::change::Change;
 use wire::command::{Actor, Command, Query};
 use wire::signal::Signal;
 use wire::{ConversationId, Epoch, UserId};
 
-use crate::intake::outbox::Outbox;
+use crate::outbox::Outbox;
+
+/// The way into the owner task of a shard in one term.
+#[derive(Clone, Debug)]
+pub(crate) struct TermHandle {
+    /// Full: the sender waits. Closed: the term is over.
+    pub(crate) inputs: mpsc::Sender<Input>,
+}
 
 /// What a stream hands to the owner task of its shard.
 pub(crate) struct Input {

@@ -23,8 +23,8 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::{Epoch, Position, ShardId, Slot};
 
 use super::pages::{Pages, ROWS_MAX};
-use crate::owner::projector::Projected;
-use crate::replication::rebuild::{REBUILD_AFTER, Rebuild};
+use crate::Projected;
+use crate::rebuild::{REBUILD_AFTER, Rebuild};
 use crate::retry::retry_forever;
 
 /// Committed frames kept in memory for those that follow; older ones are read from the log.
@@ -37,17 +37,17 @@ const DAMAGE_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The committed log of one shard in one term. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct CommittedLog {
-    pub(crate) shard: ShardId,
-    pub(crate) starts: Starts,
-    pub(crate) epoch: Epoch,
+pub struct CommittedLog {
+    pub shard: ShardId,
+    pub starts: Starts,
+    pub epoch: Epoch,
     /// Everything before it is acknowledged. It moves after the frame was published.
-    pub(crate) committed: watch::Receiver<Slot>,
+    pub committed: watch::Receiver<Slot>,
     /// Everything before it is projected.
-    pub(crate) projected: Projected,
+    pub projected: Projected,
     /// Cancelled when the term is over.
-    pub(crate) over: CancellationToken,
-    pub(crate) store: Arc<dyn Store>,
+    pub over: CancellationToken,
+    pub store: Arc<dyn Store>,
     /// Another node serves the shard: every frame comes from the store, none through the ring.
     pub(super) is_stored: bool,
     pages: Arc<Pages>,
@@ -55,13 +55,13 @@ pub(crate) struct CommittedLog {
 }
 
 /// The owner's end of a [`CommittedLog`]. Dropped, it ends the term for all that follow.
-pub(crate) struct Publisher {
+pub struct Publisher {
     ring: broadcast::Sender<Arc<LogFrame>>,
     _over: DropGuard,
 }
 
 impl Publisher {
-    pub(crate) fn start(
+    pub fn start(
         store: Arc<dyn Store>,
         shard: ShardId,
         (starts, epoch): (Starts, Epoch),
@@ -86,15 +86,15 @@ impl Publisher {
     }
 
     /// Publishes a committed frame, before the committed mark moves past it. Never waits.
-    pub(crate) fn publish(&self, frame: &Arc<LogFrame>) {
+    pub fn publish(&self, frame: &Arc<LogFrame>) {
         // Nobody follows: that is fine.
         let _ = self.ring.send(frame.clone());
     }
 }
 
 /// One that follows a [`CommittedLog`], at its own pace, with a durable cursor.
-pub(crate) struct LogTail {
-    pub(crate) log: CommittedLog,
+pub struct LogTail {
+    pub log: CommittedLog,
     /// None: the follower keeps its cursor itself.
     mark: Option<Mark>,
     consumer: Consumer,
@@ -108,7 +108,7 @@ pub(crate) struct LogTail {
 }
 
 /// What there is to do.
-pub(crate) enum Next {
+pub enum Next {
     /// A frame from memory, to be shown to [`LogTail::advance`].
     Frame(Arc<LogFrame>),
     /// The ring has no longer what comes next: [`LogTail::page`].
@@ -120,7 +120,7 @@ pub(crate) enum Next {
 }
 
 /// What follows everything taken.
-pub(crate) enum Page {
+pub enum Page {
     /// Committed rows of the log: [`LogTail::pass`] each. Empty: read again.
     Rows(Vec<(Position, Result<LogFrame, LogFrameError>)>),
     /// A part of what the log has no longer, made from the projections. The cursor stays.
@@ -131,7 +131,7 @@ pub(crate) enum Page {
 
 impl LogTail {
     /// From the cursor under this name.
-    pub(crate) async fn open(name: &'static str, log: CommittedLog) -> Self {
+    pub async fn open(name: &'static str, log: CommittedLog) -> Self {
         let mark = Mark::Consumer(SmolStr::new_static(name));
         // Subscribed before the cursor is read: nothing between the two is missed.
         let frames = log.ring.upgrade().map(|ring| ring.subscribe());
@@ -159,18 +159,18 @@ impl LogTail {
     }
 
     /// Goes on from this place, or from where the log forked before it.
-    pub(crate) fn go_to(&mut self, cursor: Option<Position>) {
+    pub fn go_to(&mut self, cursor: Option<Position>) {
         self.consumer = Consumer::new(cursor);
         self.consumer.rewind(&self.log.starts);
     }
 
     /// The place behind everything taken.
-    pub(crate) fn cursor(&self) -> Position {
+    pub fn cursor(&self) -> Position {
         self.consumer.cursor()
     }
 
     /// What is next. `room`: whether the follower can take more. Cancel safe.
-    pub(crate) async fn next(&mut self, room: bool) -> Next {
+    pub async fn next(&mut self, room: bool) -> Next {
         let Some(frames) = &mut self.frames else { return Next::Ended };
         loop {
             // A frame is published before the mark moves. If none waits and the mark is ahead, the
@@ -197,17 +197,17 @@ impl LogTail {
 
     /// Moves behind a frame. Returns the cursor before it; none when it is not the next one: it was
     /// seen already, or the ring has dropped one before it.
-    pub(crate) fn advance(&mut self, frame: &LogFrame) -> Option<Position> {
+    pub fn advance(&mut self, frame: &LogFrame) -> Option<Position> {
         (frame.slot == self.consumer.next_slot()).then(|| self.pass(frame.at()))
     }
 
     /// Whether this slot is the next one.
-    pub(crate) fn is_next(&self, slot: Slot) -> bool {
+    pub fn is_next(&self, slot: Slot) -> bool {
         slot == self.consumer.next_slot()
     }
 
     /// Moves behind the next row, whatever it holds. Returns the cursor before it.
-    pub(crate) fn pass(&mut self, at: Position) -> Position {
+    pub fn pass(&mut self, at: Position) -> Position {
         let before = self.consumer.cursor();
         self.consumer = Consumer::new(Some(Position { slot: at.slot.next(), ..at }));
         before
@@ -215,7 +215,7 @@ impl LogTail {
 
     /// Reads a page from the store. Moves nothing before [`Page::RebuiltAll`]. Where a row of the
     /// log is missing it waits a moment.
-    pub(crate) async fn page(&mut self) -> Page {
+    pub async fn page(&mut self) -> Page {
         if let Some(rebuild) = self.rebuild.take() {
             return self.rebuilt(rebuild).await;
         }
@@ -277,7 +277,7 @@ impl LogTail {
 
     /// Writes down that everything before `cursor` is done, unless that is known. A write that
     /// fails is made up for by the next one.
-    pub(crate) async fn write_cursor(&mut self, cursor: Position) {
+    pub async fn write_cursor(&mut self, cursor: Position) {
         let Some(mark) = &self.mark else { return };
         if self.written.is_some_and(|written| written >= cursor) {
             return;

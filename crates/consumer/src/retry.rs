@@ -8,7 +8,7 @@ use tasks::{Backoff, retry};
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
 
 /// Reads until the store answers, or says that it never will.
-pub(crate) async fn retry_forever<T, F>(read: impl FnMut() -> F) -> Result<T, StoreError>
+pub async fn retry_forever<T, F>(read: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,
 {
@@ -16,10 +16,7 @@ where
 }
 
 /// As [`retry_forever`], but gives up after `timeout` with the last error.
-pub(crate) async fn retry_within<T, F>(
-    timeout: Duration,
-    read: impl FnMut() -> F,
-) -> Result<T, StoreError>
+pub async fn retry_within<T, F>(timeout: Duration, read: impl FnMut() -> F) -> Result<T, StoreError>
 where
     F: Future<Output = Result<T, StoreError>>,
 {

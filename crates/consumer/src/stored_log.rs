@@ -19,7 +19,7 @@ use tokio::time::sleep;
 use wire::{Durability, Position, ShardId, Slot};
 
 use super::log_tail::{CommittedLog, LogTail, Page, Publisher, read_despite_damage};
-use crate::owner::projector::Projected;
+use crate::Projected;
 
 /// Between two reads of a mark that somebody waits for.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);

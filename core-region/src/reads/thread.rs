@@ -8,7 +8,7 @@ use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
 use super::{Page, Pages, READ_TIMEOUT, page_limit};
-use crate::retry::retry_within;
+use consumer::retry::retry_within;
 
 /// Seqs that are looked through for replies at first, back from the end of a page; then more each
 /// time.
