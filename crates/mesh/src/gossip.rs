@@ -154,7 +154,6 @@ impl Gossip {
                 self.pools.iter_mut().for_each(|pool| pool.strike(left));
             }
             Event::Leave(_) => self.leave(),
-            #[cfg(feature = "rehearsal")]
             Event::Lie => self.pools.iter_mut().for_each(Pool::lie),
         }
     }

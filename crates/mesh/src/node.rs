@@ -282,7 +282,6 @@ impl Mesh {
 
     /// Tells every peer that all other nodes are dead, or go, or have been started anew: what a
     /// stolen certificate could say. For failure rehearsals.
-    #[cfg(feature = "rehearsal")]
     pub fn lie(&self) {
         self.ctx().gossip.lie();
     }

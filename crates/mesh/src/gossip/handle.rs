@@ -19,7 +19,6 @@ pub(crate) enum Event {
         incarnation: u64,
     },
     Leave(oneshot::Sender<()>),
-    #[cfg(feature = "rehearsal")]
     Lie,
 }
 
@@ -51,7 +50,6 @@ impl GossipHandle {
     }
 
     /// Full: one lie less.
-    #[cfg(feature = "rehearsal")]
     pub(crate) fn lie(&self) {
         let _ = self.events.try_send(Event::Lie);
     }

@@ -272,7 +272,6 @@ impl Pool {
     }
 
     /// Tells each member that all others are dead, under every number that might be believed.
-    #[cfg(feature = "rehearsal")]
     pub(super) fn lie(&mut self) {
         let members: Vec<Member> = self.members().cloned().collect();
         for to in &members {
@@ -295,7 +294,6 @@ impl Pool {
     }
 
     /// One datagram with this news.
-    #[cfg(feature = "rehearsal")]
     fn say(&mut self, to: &Member, news: &[foca::Member<Member>]) {
         let header = foca::Header {
             src: self.me().clone(),

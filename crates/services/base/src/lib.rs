@@ -71,3 +71,10 @@ impl Service {
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct StartError(pub String);
+
+/// The configuration needs a cargo feature, named here, that this binary was built without.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this binary was built without the `{0}` feature; rebuild it with: cargo build --release --features {0}"
+)]
+pub struct MissingFeature(pub &'static str);

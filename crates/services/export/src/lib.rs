@@ -22,5 +22,5 @@ mod source;
 pub use cursors::{CursorError, CursorFile, Cursors};
 pub use exporter::run;
 pub use record::Record;
-pub use sink::{Access, File, Kafka, Mechanism, Nats, Sink, SinkError};
+pub use sink::{Access, File, Mechanism, Sink, SinkError, kafka, nats};
 pub use source::{Batch, Source, SourceError, ZoneLog};

@@ -1,7 +1,12 @@
 //! Where records go. A sink connects at its first write, and again after each one that failed.
 
+// Without the broker sinks, their shared helpers and the constructors' arguments are unused.
+#![cfg_attr(not(all(feature = "kafka", feature = "nats")), allow(dead_code, unused_variables))]
+
 mod file;
+#[cfg(feature = "kafka")]
 mod kafka;
+#[cfg(feature = "nats")]
 mod nats;
 
 use std::fmt::Display;
@@ -15,8 +20,6 @@ use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
 
 pub use self::file::File;
-pub use self::kafka::{Kafka, Mechanism};
-pub use self::nats::Nats;
 use crate::record::Record;
 
 /// Longest wait for one answer of a broker.
@@ -30,6 +33,46 @@ pub trait Sink: Send {
     /// # Errors
     /// Some may be stored; the caller writes all of them again.
     async fn write(&mut self, records: &[Record]) -> Result<(), SinkError>;
+}
+
+/// The SASL mechanism of a login.
+#[derive(Clone, Copy, Debug)]
+pub enum Mechanism {
+    Plain,
+    ScramSha256,
+    ScramSha512,
+}
+
+/// Creates a sink that writes to an existing Kafka topic. `brokers` are `host:port` addresses.
+///
+/// # Errors
+/// If the `kafka` feature is not enabled.
+pub fn kafka(
+    brokers: Vec<String>,
+    topic: String,
+    access: Access,
+    mechanism: Mechanism,
+) -> Result<Box<dyn Sink>, SinkError> {
+    #[cfg(feature = "kafka")]
+    return Ok(Box::new(kafka::Kafka::new(brokers, topic, access, mechanism)));
+    #[cfg(not(feature = "kafka"))]
+    Err(failed(service::MissingFeature("kafka")))
+}
+
+/// Creates a sink that writes to NATS JetStream. `servers` are `host:port` addresses, and a stream
+/// must capture the subjects `PREFIX.>`.
+///
+/// # Errors
+/// If the `nats` feature is not enabled.
+pub fn nats(
+    servers: Vec<String>,
+    prefix: String,
+    access: Access,
+) -> Result<Box<dyn Sink>, SinkError> {
+    #[cfg(feature = "nats")]
+    return Ok(Box::new(nats::Nats::new(servers, prefix, access)));
+    #[cfg(not(feature = "nats"))]
+    Err(failed(service::MissingFeature("nats")))
 }
 
 /// What went wrong, in words for operators.

@@ -13,7 +13,7 @@ use crate::allowance::Allowances;
 use crate::config::Config;
 use crate::id::MediaId;
 use crate::record::Record;
-use crate::storage::{Keys, Storage, bucket};
+use crate::storage::{Keys, Storage, open_buckets};
 
 /// Files of one tenant that a node checks at once.
 const CHECKS_PER_TENANT: usize = 4;
@@ -55,7 +55,7 @@ impl Default for Lane {
 impl Shared {
     pub(crate) fn new(site: Site, config: Config) -> Result<Self, String> {
         config.check(&site.world)?;
-        let buckets = bucket::open_all(&site, &config.buckets)?;
+        let buckets = open_buckets(&site, &config.buckets)?;
         let lanes = Mutex::default();
         let images = Arc::new(Semaphore::new(IMAGES_MAX));
         Ok(Self { site, config, buckets, folder: OnceCell::new(), lanes, images })

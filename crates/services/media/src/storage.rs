@@ -6,24 +6,28 @@
 //! | `m/TENANT/ID/ATTEMPT/full`, `thumbnail` | the service's copy; never changed once ready |
 //! | `scan/TENANT/ID`, `due/TENANT/ID` | empty markers: the sweeper's work |
 
-pub(crate) mod bucket;
+#[cfg(feature = "cloud-storage")]
+mod bucket;
 mod writer;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashMap};
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
+use async_trait::async_trait;
 use futures_util::{StreamExt as _, TryStreamExt as _};
 use object_store::local::LocalFileSystem;
 use object_store::path::Path;
-use object_store::signer::Signer;
 use object_store::{
     Attribute, Attributes, ObjectMeta, ObjectStore, ObjectStoreExt as _, PutPayload,
 };
-use service::Body;
+use service::{Body, Site};
+use url::Url;
 use wire::command::Refusal;
-use wire::{ErrorCode, TenantId};
+use wire::{ErrorCode, RegionId, TenantId, ZoneId};
 
+use crate::config::BucketConfig;
 use crate::id::MediaId;
 use crate::shared::not_found;
 use crate::ticket::Variant;
@@ -78,11 +82,38 @@ pub(crate) struct Storage {
 
 pub(crate) enum Backend {
     Folder(PathBuf),
+    #[cfg_attr(not(feature = "cloud-storage"), expect(dead_code))]
     Bucket {
-        signer: Arc<dyn Signer>,
+        signer: Arc<dyn UrlSigner>,
         /// The provider demands them of a presigned PUT.
         put_headers: &'static [(&'static str, &'static str)],
     },
+}
+
+/// Creates presigned URLs for the objects of a bucket.
+#[async_trait]
+pub(crate) trait UrlSigner: Send + Sync {
+    async fn sign(
+        &self,
+        method: http::Method,
+        key: &Path,
+        ttl: Duration,
+    ) -> object_store::Result<Url>;
+}
+
+/// Opens the buckets of the zones that this node belongs to.
+#[cfg_attr(not(feature = "cloud-storage"), expect(unused_variables))]
+pub(crate) fn open_buckets(
+    site: &Site,
+    configs: &[BucketConfig],
+) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
+    #[cfg(feature = "cloud-storage")]
+    return bucket::open_all(site, configs);
+    #[cfg(not(feature = "cloud-storage"))]
+    match configs {
+        [] => Ok(HashMap::new()),
+        [config, ..] => Err(format!("{config:?}: {}", service::MissingFeature("cloud-storage"))),
+    }
 }
 
 impl Storage {

@@ -12,7 +12,7 @@ use rskafka::chrono::DateTime;
 use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
 use rskafka::client::{ClientBuilder, Credentials, SaslConfig};
 
-use super::{Access, Sink, SinkError, failed, in_time};
+use super::{Access, Mechanism, Sink, SinkError, failed, in_time};
 use crate::record::Record;
 
 /// Half of what a broker takes by default (`message.max.bytes`); the rest is for keys and headers.
@@ -20,15 +20,7 @@ const REQUEST_BYTES_MAX: usize = 512 * 1024;
 /// The client gives up after this, and then says why.
 const RETRY_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// The SASL mechanism of a login.
-#[derive(Clone, Copy, Debug)]
-pub enum Mechanism {
-    Plain,
-    ScramSha256,
-    ScramSha512,
-}
-
-pub struct Kafka {
+pub(super) struct Kafka {
     brokers: Vec<String>,
     topic: String,
     access: Access,
@@ -38,9 +30,12 @@ pub struct Kafka {
 }
 
 impl Kafka {
-    /// `brokers`: `host:port` of some. The topic must exist.
-    #[must_use]
-    pub fn new(brokers: Vec<String>, topic: String, access: Access, mechanism: Mechanism) -> Self {
+    pub(super) fn new(
+        brokers: Vec<String>,
+        topic: String,
+        access: Access,
+        mechanism: Mechanism,
+    ) -> Self {
         Self { brokers, topic, access, mechanism, partitions: None }
     }
 

@@ -15,7 +15,7 @@ use crate::record::Record;
 /// Conversations with a record under way. Full: the others wait.
 const CONVERSATIONS_AT_ONCE: usize = 256;
 
-pub struct Nats {
+pub(super) struct Nats {
     servers: Vec<String>,
     prefix: String,
     access: Access,
@@ -24,9 +24,7 @@ pub struct Nats {
 }
 
 impl Nats {
-    /// `servers`: `host:port` of each. A stream must take the subjects `PREFIX.>`.
-    #[must_use]
-    pub fn new(servers: Vec<String>, prefix: String, access: Access) -> Self {
+    pub(super) fn new(servers: Vec<String>, prefix: String, access: Access) -> Self {
         Self { servers, prefix, access, context: None }
     }
 

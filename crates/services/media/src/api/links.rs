@@ -120,7 +120,7 @@ impl<'a> Links<'a> {
             ),
         };
         let ttl = Duration::from_secs(shared.config.url_ttl_s.into());
-        let url = signer.signed_url(method, &key, ttl).await.map_err(failed)?;
+        let url = signer.sign(method, &key, ttl).await.map_err(failed)?;
         shared.site.egress.check_host(*zone, url.host_str().unwrap_or_default())?;
         Ok(url.into())
     }

@@ -14,11 +14,14 @@ use object_store::client::{
     HttpResponseBody, HttpService,
 };
 use object_store::gcp::GoogleCloudStorageBuilder;
+use object_store::path::Path;
+use object_store::signer::Signer;
 use object_store::{ClientOptions, RetryConfig};
 use service::{Chosen, Egress, EgressError, Site};
+use url::Url;
 use wire::{RegionId, ZoneId};
 
-use super::{Backend, Storage};
+use super::{Backend, Storage, UrlSigner};
 use crate::config::BucketConfig;
 
 /// Until the head of the response.
@@ -26,8 +29,7 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(60);
 
 type OpenError = Box<dyn std::error::Error>;
 
-/// The buckets of the zones that this node is in.
-pub(crate) fn open_all(
+pub(super) fn open_all(
     site: &Site,
     configs: &[BucketConfig],
 ) -> Result<HashMap<(ZoneId, RegionId), Storage>, String> {
@@ -70,6 +72,18 @@ fn open(config: &BucketConfig, connector: impl HttpConnector) -> Result<Storage,
         Some(("gs", _)) => build!(GoogleCloudStorageBuilder, &[]),
         Some(("az", _)) => build!(MicrosoftAzureBuilder, &[("x-ms-blob-type", "BlockBlob")]),
         _ => Err("url starts with s3://, gs:// or az://".into()),
+    }
+}
+
+#[async_trait]
+impl<S: Signer> UrlSigner for S {
+    async fn sign(
+        &self,
+        method: http::Method,
+        key: &Path,
+        ttl: Duration,
+    ) -> object_store::Result<Url> {
+        self.signed_url(method, key, ttl).await
     }
 }
 
