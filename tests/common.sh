@@ -2,7 +2,7 @@
 # See docs/internals/testing.md.
 
 # Every cargo command gets these arguments, so that they all share one build.
-cargo_args=(--workspace --locked)
+cargo_args=(--workspace --features hearth/full --locked)
 
 target=${CARGO_TARGET_DIR:-$PWD/target}
 tools=$PWD/target/tools

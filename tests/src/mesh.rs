@@ -25,7 +25,7 @@ pub fn hearth() -> &'static Path {
         let profile_dir =
             this.ancestors().skip(1).find(|dir| !dir.ends_with("deps")).expect("a folder");
         let mut cargo = Command::new(env!("CARGO"));
-        cargo.args(["build", "--quiet"]);
+        cargo.args(["build", "--quiet", "--features", "hearth/full"]);
         if profile_dir.file_name().is_some_and(|name| name == "release") {
             // Benches measure the program as it is released.
             cargo.args(["--release", "--package", "hearth", "--bin", "hearth"]);

@@ -11,7 +11,7 @@ use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use cli_io::interrupt::{Interrupted, Interrupts};
 use control_api::discovery::{DataDir, LocalMesh};
-use export::{Access, CursorFile, Kafka, Mechanism, Nats, Sink, Source, ZoneLog};
+use export::{Access, CursorFile, Mechanism, Sink, Source, ZoneLog};
 use tasks::Tasks;
 use topology::addresses::HostPort;
 
@@ -126,6 +126,8 @@ pub fn run(options: Options) -> anyhow::Result<()> {
 async fn execute(Options { to }: Options) -> anyhow::Result<()> {
     admin::telemetry::init(LogFormat::Text, "info,scylla=off,rskafka=off,async_nats=off");
     let (To::Kafka { log, .. } | To::Nats { log, .. } | To::File { log, .. }) = &to;
+    // First, so that a missing cargo feature is reported before any connection is attempted.
+    let mut sink = to.sink()?;
     let source: Box<dyn Source> = match &log.config {
         Some(config) => Box::new(Box::pin(deployed(config, &log.zone, &to.hosts())).await?),
         None => {
@@ -138,7 +140,6 @@ async fn execute(Options { to }: Options) -> anyhow::Result<()> {
     };
     let cursor = || format!("--cursor {}", log.cursor.display());
     let cursors = CursorFile::open(&log.cursor).with_context(cursor)?;
-    let mut sink = to.sink()?;
     let mut signals = Interrupts::listen(&[Interrupted::Interrupt, Interrupted::Terminate])?;
     tokio::select! {
         Err(error) = export::run(&*source, &mut *sink, cursors) => Err(error).with_context(cursor),
@@ -177,10 +178,10 @@ impl To {
                     Sasl::ScramSha256 => Mechanism::ScramSha256,
                     Sasl::ScramSha512 => Mechanism::ScramSha512,
                 };
-                Box::new(Kafka::new(brokers.names(), topic.clone(), brokers.access()?, mechanism))
+                export::kafka(brokers.names(), topic.clone(), brokers.access()?, mechanism)?
             }
             Self::Nats { brokers, prefix, .. } => {
-                Box::new(Nats::new(brokers.names(), prefix.clone(), brokers.access()?))
+                export::nats(brokers.names(), prefix.clone(), brokers.access()?)?
             }
             Self::File { path, .. } => Box::new(export::File(path.clone())),
         })

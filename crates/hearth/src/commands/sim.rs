@@ -4,6 +4,7 @@
 use std::env;
 use std::ffi::OsString;
 use std::os::unix::process::CommandExt as _;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context as _, bail};
@@ -30,8 +31,25 @@ pub(crate) struct Options {
 pub(crate) fn run(options: Options) -> anyhow::Result<()> {
     let program = env::current_exe().context("where this program is")?.with_file_name(PROGRAM);
     if !program.exists() {
-        bail!("{} is not there; build it: cargo build --release -p hearth-sim", program.display());
+        bail!("the simulator is not built; build it with: {}", build_command(&program));
     }
     let error = Command::new(&program).args(options.args).exec();
     Err(error).with_context(|| format!("cannot start {}", program.display()))
+}
+
+/// Returns the command that builds `program`. It selects `hearth` too, with the same profile and
+/// features, because cargo would otherwise resolve different features and recompile the dependencies.
+fn build_command(program: &Path) -> String {
+    let profile = match program.parent().and_then(Path::file_name).and_then(|dir| dir.to_str()) {
+        Some("debug") => "",
+        Some("dist") => " --profile dist",
+        _ => " --release",
+    };
+    let features = [
+        (cfg!(feature = "cloud-storage"), " -F cloud-storage"),
+        (cfg!(feature = "kafka"), " -F kafka"),
+        (cfg!(feature = "nats"), " -F nats"),
+    ];
+    let features: String = features.iter().filter(|(on, _)| *on).map(|(_, flag)| *flag).collect();
+    format!("cargo build{profile} -p hearth -p {PROGRAM}{features}")
 }
