@@ -22,7 +22,7 @@ fn edit(name: &str, seq: u64, body: &str) -> UserCommand {
 
 /// Everything is sent before anything is answered: the messages are not projected when they are
 /// changed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn changes_in_flight_with_their_message_are_decided_in_order() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -67,7 +67,7 @@ async fn changes_in_flight_with_their_message_are_decided_in_order() {
     assert_eq!((first.draft.body.text(), notes.len()), (Some(""), 0));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_that_is_read_again_for_an_edit_keeps_its_count_of_reactions() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));

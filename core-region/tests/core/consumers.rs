@@ -2,13 +2,14 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use async_trait::async_trait;
 use consumer::{Consumer, ConsumerContext, ConsumerError, Consumers, Done};
 use conversation::log::LogFrame;
 use hearth_core_region::ConsumerStatus;
 use tokio::sync::watch;
+use tokio::time::Instant;
 
 use super::edge::{actor, send};
 use super::harness::{DEADLINE, Harness, ONE, eventually, node};
@@ -76,7 +77,7 @@ impl Consumer for Faulty {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_consumer_that_stands_still_panics_fails_or_is_slow_lags_and_touches_no_ack() {
     let (on_out, on) = watch::channel(true);
     let faults = [

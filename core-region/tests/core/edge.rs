@@ -3,10 +3,11 @@
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use mesh::{Mesh, Receiver, Sender};
+use tokio::time::Instant;
 use topology::World;
 use topology::placement::{self, Live};
 use wire::change::Event;

@@ -116,7 +116,7 @@ async fn only_rows_come_over(
     store.project(shard, projection::project(&frame)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn of_a_lost_region_exactly_what_had_not_come_over_is_missing_and_all_of_it_comes_back_flagged()
  {
     let (mut site, shard) = three().await;
@@ -248,7 +248,7 @@ async fn a_lost_region_is_left_to_operators_if_too_much_may_be_missing() {
     assert_eq!(site.store(AWAY).failed_over(shard.zone).await.unwrap().len(), 0);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_region_that_is_lost_while_it_is_failed_over_needs_somebody_to_accept_that() {
     let (mut site, shard) = three().await;
     let away = site.cores[&node("r2/core/1")].core.clone();
@@ -269,7 +269,7 @@ async fn a_region_that_is_lost_while_it_is_failed_over_needs_somebody_to_accept_
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_region_that_lives_is_failed_over_and_back_without_any_loss() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r3/edge/1"));
@@ -324,7 +324,7 @@ async fn followed(site: &Harness, core: &str, shard: ShardId, end: u64) -> Posit
     site.store(core.region).mark(shard, &Mark::Follower(core.region)).await.unwrap().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn other_regions_follow_what_comes_over_and_no_further_and_project_it() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -365,7 +365,7 @@ async fn other_regions_follow_what_comes_over_and_no_further_and_project_it() {
     );
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_be_decided_is_refused() {
     let (mut site, _) = three().await;
     let core = site.cores[&node("r2/core/1")].core.clone();
@@ -389,7 +389,7 @@ async fn kill_and_fail_over(site: &mut Harness, lost: &str, by: &str) {
     site.cores[&node(by)].core.clone().fail_over(node(lost).region, true).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_conversation_moves_and_survives_the_loss_of_where_it_was_and_of_where_it_is() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r3/edge/1"));
@@ -447,7 +447,7 @@ async fn a_conversation_moves_and_survives_the_loss_of_where_it_was_and_of_where
     assert_eq!(asked_by(&ann, &edge, shard, id).await, to);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_conversation_does_not_move_while_a_region_does_not_follow() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -464,7 +464,7 @@ async fn a_conversation_does_not_move_while_a_region_does_not_follow() {
     assert_eq!(core.move_conversation(id, AWAY).await.map(|to| to.generation), Ok(1));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nor_while_a_region_is_lost_that_lacks_nothing() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -490,7 +490,7 @@ async fn nor_while_a_region_is_lost_that_lacks_nothing() {
     assert_eq!(edge.send(&ann, id, "m-2", "x").await.seq, 2, "nobody has to wait");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_move_that_was_lost_never_was() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r2/edge/1"));
@@ -513,7 +513,7 @@ async fn a_move_that_was_lost_never_was() {
     assert_eq!(told(&messages(&edge, id).await).len(), 2);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn rows_of_what_was_lost_are_not_believed() {
     let (mut site, shard) = three().await;
     let edge = site.edge(&node("r2/edge/1"));

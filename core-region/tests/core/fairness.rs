@@ -52,7 +52,7 @@ async fn jam(limits: Limits) -> Jam {
 
 /// Touches "retry of a send across takeover" of DESIGN 3.1: requests are put in order before they
 /// get their numbers, those of one user as they came.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_does_not_wait_for_the_flood_of_another_user() {
     let jam = jam(Limits::default()).await;
     let Jam { _site, edge, mut stream, gate, conversation, flood, other } = jam;
@@ -74,7 +74,7 @@ async fn a_message_does_not_wait_for_the_flood_of_another_user() {
     drop(edge);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_full_shard_refuses_the_one_who_floods_it_and_nobody_else() {
     let limits = Limits { backlog_per_shard: 100, ..Limits::default() };
     let Jam { _site, edge, mut stream, gate, flood, other, .. } = jam(limits).await;

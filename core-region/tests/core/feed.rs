@@ -9,7 +9,7 @@ use wire::stream::FromOwner;
 use super::edge::{actor, send, vers};
 use super::harness::{Harness, ONE, node};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_watch_from_the_past_goes_on_live_without_hole_or_double() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -47,7 +47,7 @@ async fn a_watch_from_the_past_goes_on_live_without_hole_or_double() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn who_reads_too_slowly_is_told_and_loses_nothing() {
     let mut site = Harness::empty(ONE);
     let limits = Limits {

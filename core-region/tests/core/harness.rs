@@ -1,17 +1,22 @@
-//! A world of cores on loopback over one store.
+//! A world of cores over one store.
+//!
+//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback sockets.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::Path;
 use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use consumer::Consumers;
 use hearth_core_region::{Core, CoreOptions, InboxNotifier, Limits, ShardStatus};
 use mesh::{Mesh, MeshCa, MeshOptions};
+use net::{Conditions, MemoryNet, Net, OsNet};
 use store::Store;
 use store::embedded::{Embedded, EmbeddedOptions};
 use store::simulated::{Simulated, SimulatedOptions, Weather};
+use tokio::runtime::{Handle, RuntimeFlavor};
+use tokio::time::Instant;
 use topology::World;
 use wire::version::{Feature, Features};
 use wire::{NodeId, RegionId, ShardId};
@@ -285,7 +290,13 @@ impl Harness {
     fn join(&mut self, node: &NodeId, with_peers: bool) -> Mesh {
         let identity = self.ca.issue(node).unwrap();
         let bind = SocketAddr::from(([127, 0, 0, 1], 0));
-        let mut options = MeshOptions::new(node.clone(), identity, bind, Arc::new(net::OsNet));
+        let net: Arc<dyn Net> = match Handle::current().runtime_flavor() {
+            RuntimeFlavor::CurrentThread => {
+                Arc::new(MemoryNet::new(Conditions::new(7), node.region.0))
+            }
+            _ => Arc::new(OsNet),
+        };
+        let mut options = MeshOptions::new(node.clone(), identity, bind, net);
         options.features = self.features.clone();
         if with_peers {
             options.peers = self.peers.clone();

@@ -3,13 +3,13 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
 
 use conversation::inbox::activity;
 use conversation::log::LogFrame;
 use conversation::projection::project;
 use hearth_core_region::Limits;
 use store::Store;
+use tokio::time::Instant;
 use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role};
 use wire::command::{Actor, Answer, Draft, InboxLine, InboxPlace, Query};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, Slot};
@@ -46,7 +46,7 @@ async fn until_first(edge: &Edge, who: &Actor, limit: u16, first: &[Conversation
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -82,7 +82,7 @@ async fn an_inbox_is_newest_first_and_no_page_changes_while_messages_arrive() {
     assert_eq!(seen, order);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_message_is_not_written_to_the_streams_of_all_members() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -106,7 +106,7 @@ async fn a_message_is_not_written_to_the_streams_of_all_members() {
     assert!(notes <= activity::FIRST_MESSAGES as usize + 1, "{notes} notes about 40 messages");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn the_last_member_of_a_large_new_group_is_told_of_its_first_messages() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -172,7 +172,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[Co
     store.project(stream.shard, project(&frame)).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_page_of_ten_thousand_conversations_reads_the_heads_of_its_lines_only() {
     let mut site = Harness::empty(ONE);
     let heads = Arc::new(AtomicUsize::new(0));

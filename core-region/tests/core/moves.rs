@@ -39,7 +39,7 @@ pub(crate) async fn asked_by(ann: &Actor, edge: &Edge, shard: ShardId, id: Conve
     placement
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn who_watches_or_asks_hears_where_it_is_and_finds_everything_there() {
     let mut site = Harness::start(THREE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -77,7 +77,7 @@ async fn who_watches_or_asks_hears_where_it_is_and_finds_everything_there() {
     assert_eq!(asked(&edge, to.shard, id).await, home);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn later_owners_of_either_side_know_what_has_moved() {
     let mut site = Harness::start(THREE).await;
     let edge = site.edge(&node("r2/edge/1"));
@@ -103,7 +103,7 @@ async fn later_owners_of_either_side_know_what_has_moved() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_cannot_move_is_refused() {
     let mut site = Harness::start(THREE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -124,7 +124,7 @@ async fn what_cannot_move_is_refused() {
     assert_eq!(refusal.code, ErrorCode::Forbidden);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nothing_moves_while_a_node_knows_no_moves_and_everything_else_goes_on() {
     let mut site = Harness::start(THREE).await;
     let edge = site.older_edge(&node("r1/edge/1"));

@@ -43,7 +43,7 @@ fn newer_features() -> Features {
     Reader::new(&bytes).fields().unwrap()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_newer_edge_is_answered_what_is_known_and_told_what_is_not() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge_with(&node("r1/edge/1"), newer_features());
@@ -176,7 +176,7 @@ async fn log(site: &Harness, shard: ShardId) -> Vec<(Position, Bytes)> {
     rows.into_iter().map(|row| (row.at, row.frame)).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_log_of_a_newer_core_is_taken_over_served_and_given_back() {
     let mut site = Harness::empty(THREE);
     let newer = node("r1/core/1");

@@ -22,14 +22,14 @@ pub(crate) async fn until_in(
     id: ConversationId,
     is_in: bool,
 ) {
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     while inbox(edge, tenant, name, 0).await.iter().any(|line| line.conversation == id) != is_in {
         assert!(began.elapsed() < super::harness::DEADLINE, "{name} was not told");
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn members_find_their_conversations_in_their_inbox() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -41,7 +41,7 @@ async fn members_find_their_conversations_in_their_inbox() {
         until_in(&edge, "demo", name, id, true).await;
     }
     // The head of another shard's conversation shows in an inbox a moment after the ack.
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let mut lines = inbox(&edge, "demo", "bob", 50).await;
     while lines[0].head_seq < 1 && began.elapsed() < super::harness::DEADLINE {
         tokio::time::sleep(std::time::Duration::from_millis(20)).await;
@@ -81,7 +81,7 @@ async fn members_find_their_conversations_in_their_inbox() {
     until_in(&edge, "demo", "bob", direct, true).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_note_to_a_home_that_is_down_arrives_when_it_is_back_though_its_sender_has_died() {
     let mut site = Harness::empty(THREE);
     let (one, two, three) = (node("r1/core/1"), node("r2/core/1"), node("r3/core/1"));

@@ -8,7 +8,7 @@ use super::edge::{actor, send, user};
 use super::harness::{DEADLINE, Harness, ONE, node};
 
 /// No edge helps: the one that took the block may have died.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_direct_conversation_learns_of_a_block_and_keeps_it_when_owners_die() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -24,7 +24,7 @@ async fn a_direct_conversation_learns_of_a_block_and_keeps_it_when_owners_die() 
     let answer = edge.ask(&ann, own, block(true)).await.unwrap();
     assert!(matches!(answer, Answer::Blocked { since: Some(_) }), "{answer:?}");
 
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     let mut n = 0;
     while edge.ask(&bob, direct, send(&format!("m-{n}"), "x")).await.is_ok() {
         assert!(began.elapsed() < DEADLINE, "the direct conversation was not told");

@@ -58,7 +58,7 @@ async fn until_taken(site: &Harness, shard: ShardId, name: &str, end: Position) 
     tokio::time::timeout(DEADLINE, taken).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn notes_that_wait_for_a_region_outlive_the_log() {
     let mut site = Harness::empty(THREE);
     let (one, two, three) = (node("r1/core/1"), node("r2/core/1"), node("r3/core/1"));
@@ -109,7 +109,7 @@ async fn notes_that_wait_for_a_region_outlive_the_log() {
     until_in(&edge, "local", &far, new, true).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn moves_are_known_though_the_log_has_forgotten_them() {
     let mut site = Harness::empty(THREE);
     for core in ["r1/core/1", "r2/core/1", "r3/core/1"] {
@@ -161,7 +161,7 @@ async fn moves_are_known_though_the_log_has_forgotten_them() {
     assert_eq!(send_to(&edge, stayed, next.shard, "m-3").await, 3, "and moves go on");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_region_that_was_away_for_longer_than_the_log_lasts_has_everything_when_it_is_followed() {
     let mut site = Harness::empty(THREE);
     let (one, two, three) = (node("r1/core/1"), node("r2/core/1"), node("r3/core/1"));

@@ -36,7 +36,7 @@ async fn read(stream: &mut Stream, id: ConversationId) -> BTreeMap<String, (u64,
     members.into_iter().map(cursors).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_is_read_stays_read_over_a_takeover_and_a_move() {
     let mut site = Harness::start(THREE).await;
     let edge = site.edge(&node("r2/edge/1"));

@@ -87,7 +87,7 @@ async fn shown(edge: &Edge, reader: &Actor, id: ConversationId, as_of: AsOf) -> 
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_page_is_read_in_its_own_region_and_shows_what_the_edge_knows_and_no_more() {
     let (site, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
     let known = head(&edge, &ann, id).await;
@@ -109,7 +109,7 @@ async fn a_page_is_read_in_its_own_region_and_shows_what_the_edge_knows_and_no_m
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_region_that_lacks_a_change_shows_no_page_that_it_might_concern() {
     let (site, edge, ann, id) = talk("demo", Durability::MultiRegion).await;
     let known = head(&edge, &ann, id).await;
@@ -145,7 +145,7 @@ async fn a_region_that_lacks_a_change_shows_no_page_that_it_might_concern() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_conversation_of_a_lost_region_can_be_read_in_the_others() {
     let (mut site, edge, ann, id) = talk("local", Durability::Region).await;
     let known = head(&edge, &ann, id).await;

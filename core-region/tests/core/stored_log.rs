@@ -25,7 +25,7 @@ async fn next_is(log: &mut BoxStream<'static, Followed>, seq: u64, name: &str) -
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_reader_of_the_store_outlasts_a_takeover_and_rebuilds_what_is_trimmed() {
     let (mut site, _) = three().await;
     let (shard, tasks) = (site.shard(1, 0), Tasks::new("test"));
@@ -47,7 +47,7 @@ async fn a_reader_of_the_store_outlasts_a_takeover_and_rebuilds_what_is_trimmed(
     assert!(next_is(&mut live, 3, "m-3").await.epoch > cursor.epoch);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_reader_of_the_store_goes_back_to_the_fork_of_a_failover() {
     let (mut site, shard) = three().await;
     let tasks = Tasks::new("test");

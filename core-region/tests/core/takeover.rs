@@ -38,7 +38,7 @@ fn all_ids(count: usize) -> Vec<(u64, String)> {
     (0..count).map(|n| (n as u64 + 1, format!("m-{n}"))).collect()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn when_the_owner_dies_another_core_goes_on_and_a_retry_keeps_its_seq() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));
@@ -66,7 +66,7 @@ async fn when_the_owner_dies_another_core_goes_on_and_a_retry_keeps_its_seq() {
     assert_eq!(edge.history(&ann, id).await, all_ids(80));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_new_owner_stops_asking_the_store_about_new_sends_and_still_knows_every_retry() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
@@ -90,7 +90,7 @@ async fn a_new_owner_stops_asking_the_store_about_new_sends_and_still_knows_ever
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_shard_is_handed_over_without_an_error_and_back() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
@@ -140,7 +140,7 @@ async fn a_shard_is_handed_over_without_an_error_and_back() {
 
 /// What a rolling restart met: an invitation that the owner had answered long ago waited in its
 /// channel, and it took the shard back from the successor.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_draining_core_does_not_take_back_what_it_has_handed_over() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
@@ -180,7 +180,7 @@ fn expected(site: &Harness, node: &NodeId) -> usize {
         .count()
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn an_owner_that_stops_answers_what_it_took_in_and_ends_its_streams() {
     let mut site = Harness::empty(ONE);
     let first = node("r1/core/1");
@@ -194,7 +194,7 @@ async fn an_owner_that_stops_answers_what_it_took_in_and_ends_its_streams() {
     let first_send = stream.start(&ann, id, send("m-0", "x")).await;
     stream.flush().await;
     stream.answer(first_send).await.unwrap().unwrap();
-    let began = std::time::Instant::now();
+    let began = tokio::time::Instant::now();
     core.stop(Duration::from_secs(20)).await;
     assert!(began.elapsed() < Duration::from_secs(15), "every task ends by itself");
     assert!(stream.next().await.is_none());
@@ -203,7 +203,7 @@ async fn an_owner_that_stops_answers_what_it_took_in_and_ends_its_streams() {
     assert_eq!((status.stage, status.committed), (Stage::Elsewhere, status.projected));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_zombie_acknowledges_nothing_and_ends_its_streams() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
@@ -241,7 +241,7 @@ async fn a_zombie_acknowledges_nothing_and_ends_its_streams() {
     assert_eq!(other.history(&ann, id).await, all_ids(5));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn two_who_both_believe_to_be_the_owner_lose_and_double_nothing() {
     let mut site = Harness::empty(ONE);
     let (first, second) = (node("r1/core/1"), node("r1/core/2"));
@@ -281,7 +281,7 @@ async fn two_who_both_believe_to_be_the_owner_lose_and_double_nothing() {
     assert_eq!(acked.iter().map(|(seq, _)| *seq).collect::<Vec<_>>(), (1..=31).collect::<Vec<_>>());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn when_a_home_region_is_lost_its_successor_goes_on_and_gives_back() {
     let mut site = Harness::start(THREE).await;
     let edge = site.edge(&node("r2/edge/1"));
@@ -321,7 +321,7 @@ async fn when_a_home_region_is_lost_its_successor_goes_on_and_gives_back() {
     edge.ask(&ann, id, kick).await.unwrap();
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_region_that_drains_gives_to_its_successor_in_one_step_and_takes_back() {
     let mut site = Harness::start(TWO_AT_HOME).await;
     let edge = site.edge(&node("r3/edge/1"));
@@ -349,7 +349,7 @@ async fn a_region_that_drains_gives_to_its_successor_in_one_step_and_takes_back(
     assert_eq!(edge.history(&ann, id).await.last().map(|(seq, _)| *seq), Some(301));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_core_that_does_not_serve_a_shard_says_who_does() {
     let mut site = Harness::start(ONE).await;
     let edge = site.edge(&node("r1/edge/1"));

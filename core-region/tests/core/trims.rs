@@ -82,7 +82,7 @@ async fn takeovers_after_a_trim(mut site: Harness) {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn who_takes_over_a_shard_after_a_trim_serves_it() {
     takeovers_after_a_trim(forgetful(Harness::empty(THREE))).await;
 }
@@ -93,7 +93,7 @@ async fn who_takes_over_a_shard_after_a_trim_on_disk_serves_it() {
     takeovers_after_a_trim(forgetful(Harness::on_disk(THREE, dir.path()))).await;
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn what_a_region_or_a_consumer_has_not_read_is_not_trimmed() {
     let mut site = forgetful(Harness::empty(THREE));
     let [one, two, three] = ["r1/core/1", "r2/core/1", "r3/core/1"].map(node);

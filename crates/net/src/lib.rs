@@ -23,6 +23,8 @@
 
 pub mod conditioned;
 pub mod conditions;
+#[cfg(feature = "test-util")]
+mod memory;
 mod os;
 pub mod tcp;
 pub mod udp;
@@ -32,6 +34,8 @@ use std::net::SocketAddr;
 
 pub use conditioned::ConditionedNet;
 pub use conditions::{Conditions, Gate};
+#[cfg(feature = "test-util")]
+pub use memory::MemoryNet;
 pub use os::OsNet;
 pub use tcp::{Listener, Stream};
 pub use udp::{Udp, VirtualUdp};

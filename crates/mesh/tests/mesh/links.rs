@@ -83,7 +83,7 @@ async fn nodes_that_all_dial_at_once_end_with_one_link_for_each_pair_and_lose_no
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_link_that_is_cut_for_longer_than_it_may_be_silent_comes_back_when_it_heals() {
     let rig = Rig::new();
     let nodes = rig.start_all(&["r1/edge/1", "r2/core/1"]).await;
@@ -98,7 +98,7 @@ async fn a_link_that_is_cut_for_longer_than_it_may_be_silent_comes_back_when_it_
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn delays_of_the_conditions_are_seen_by_the_links() {
     let rig = Rig { delays: true, ..Rig::new() };
     rig.conditions.set_delay(1, 2, std::time::Duration::from_millis(40));
@@ -109,7 +109,7 @@ async fn delays_of_the_conditions_are_seen_by_the_links() {
     assert!(rtt.as_millis() >= 80, "{rtt:?}");
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_mesh_changes_its_authority_without_a_restart_and_without_losing_a_channel() {
     let (old, new) = (Rig::new(), MeshCa::create().unwrap());
     let [a, b] = [old.start("r1/core/1", &[]), old.start("r1/core/2", &[])];

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use crate::support::{Island, Rig, membership, node, sees};
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn nodes_of_three_regions_that_know_one_of_them_find_all() {
     let names =
         ["r1/core/1", "r1/core/2", "r1/edge/1", "r2/core/1", "r2/edge/1", "r3/core/1", "r3/core/2"];
@@ -60,7 +60,7 @@ async fn a_node_killed_inside_a_region_is_down_there() {
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn draining_spreads_without_the_node_ever_being_away_and_can_be_taken_back() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r1/core/2", "r2/core/1"];
@@ -90,7 +90,7 @@ async fn draining_spreads_without_the_node_ever_being_away_and_can_be_taken_back
     never_away.iter().for_each(|watcher| assert!(!watcher.is_finished()));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_that_takes_leave_is_gone_without_suspicion_and_may_come_back() {
     let rig = Rig::new();
     let all = ["r1/core/1", "r2/core/1", "r2/core/2"];

@@ -21,7 +21,7 @@ async fn relayed_via(rig: &Rig, nodes: &[hearth_mesh::Mesh]) {
     assert!(rig.conditions.link(1, 3).cut);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_channel_behind_a_cut_goes_through_the_third_region_and_is_direct_when_it_heals() {
     let rig = Rig::new();
     let nodes = rig.start_all(&ALL).await;
@@ -57,7 +57,7 @@ async fn a_channel_behind_a_cut_goes_through_the_third_region_and_is_direct_when
     assert_eq!(timeout(DEADLINE, receiver.recv()).await.unwrap().unwrap(), None);
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_node_behind_a_cut_link_is_never_believed_dead_while_the_third_region_reaches_it() {
     let rig = Rig::new();
     let nodes = rig.start_all(&ALL).await;
@@ -85,7 +85,7 @@ async fn a_node_behind_a_cut_link_is_never_believed_dead_while_the_third_region_
     }
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn a_detour_that_is_much_shorter_than_a_healthy_direct_link_is_taken() {
     let rig = Rig { delays: true, ..Rig::new() };
     for (a, b, delay) in [(1, 2, 5), (2, 3, 5), (1, 3, 150)] {
@@ -103,7 +103,7 @@ async fn a_detour_that_is_much_shorter_than_a_healthy_direct_link_is_taken() {
     assert!(!open(&nodes[0], nodes[2].node()).await.is_relayed());
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn of_two_relays_the_shorter_way_is_taken_and_the_other_when_it_fails() {
     let rig = Rig { delays: true, ..Rig::new() };
     for (a, b, delay) in [(1, 2, 5), (2, 3, 5), (1, 4, 30), (4, 3, 30), (1, 3, 40), (2, 4, 20)] {
@@ -124,7 +124,7 @@ async fn of_two_relays_the_shorter_way_is_taken_and_the_other_when_it_fails() {
     assert_eq!(channel.relay(), Some(&other));
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test(start_paused = true)]
 async fn there_is_one_hop_at_most() {
     // A chain: 1-2, 2-3, 3-4 are whole, all else is cut. 1 reaches 3 through 2, but not 4.
     let rig = Rig::new();

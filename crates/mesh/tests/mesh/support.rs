@@ -1,5 +1,6 @@
-//! Nodes for the stories of this folder: real sockets on 127.0.0.1, one authority, conditions
-//! between their regions.
+//! Test nodes that share one certificate authority and one table of network conditions.
+//!
+//! A `start_paused` test runs on an in-memory network, and a `multi_thread` test on loopback sockets.
 
 #![allow(dead_code, unreachable_pub)]
 
@@ -9,7 +10,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hearth_mesh::{Channel, Membership, Mesh, MeshCa, MeshOptions};
-use net::{ConditionedNet, Conditions};
+use net::{ConditionedNet, Conditions, MemoryNet, Net};
+use tokio::runtime::{Handle, RuntimeFlavor};
 use wire::NodeId;
 use wire::stream::Purpose;
 
@@ -35,9 +37,13 @@ impl Rig {
 
     pub fn options(&self, name: &str, peers: &[&Mesh]) -> MeshOptions {
         let node = node(name);
-        let net = ConditionedNet::new(self.conditions.clone(), node.region.0, self.delays);
+        let (conditions, region) = (self.conditions.clone(), node.region.0);
+        let net: Arc<dyn Net> = match Handle::current().runtime_flavor() {
+            RuntimeFlavor::CurrentThread => Arc::new(MemoryNet::new(conditions, region)),
+            _ => Arc::new(ConditionedNet::new(conditions, region, self.delays)),
+        };
         let identity = self.ca.issue(&node).unwrap();
-        let mut options = MeshOptions::new(node, identity, any_port(), Arc::new(net));
+        let mut options = MeshOptions::new(node, identity, any_port(), net);
         options.peers = peers.iter().map(|peer| (peer.node().clone(), peer.local_addr())).collect();
         options
     }

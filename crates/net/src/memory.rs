@@ -1,0 +1,136 @@
+//! An in-memory UDP network for tests that run on tokio's paused clock.
+//!
+//! A paused clock advances whenever every task is idle, so it would skip past datagrams that are
+//! still inside the kernel. Here a datagram in flight is a timer, which the clock does wait for.
+
+use std::collections::BTreeMap;
+use std::io;
+use std::net::{Ipv4Addr, SocketAddr};
+use std::pin::Pin;
+use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use tokio::time::{Instant, Sleep};
+
+use crate::conditions::{Conditions, Fate, Gate};
+use crate::{Listener, Net, Stream, Udp, VirtualUdp};
+
+/// The minimum latency. Without it, two nodes that keep answering each other would stop the clock.
+const LATENCY_MIN: Duration = Duration::from_millis(1);
+
+/// The receive queue of every socket in this process.
+static INBOXES: Mutex<BTreeMap<SocketAddr, Inbox>> = Mutex::new(BTreeMap::new());
+
+/// Creates the in-memory UDP sockets of one region. TCP and name lookups are not supported.
+#[derive(Clone, Debug)]
+pub struct MemoryNet {
+    conditions: Conditions,
+    region: u16,
+}
+
+impl MemoryNet {
+    /// Datagrams are subject to the cuts, delays and losses in `conditions`.
+    #[must_use]
+    pub fn new(conditions: Conditions, region: u16) -> Self {
+        Self { conditions, region }
+    }
+}
+
+#[async_trait::async_trait]
+impl Net for MemoryNet {
+    /// Binding port 0 allocates a new IP address too, so that per-address limits apply per node.
+    fn udp(&self, mut bind: SocketAddr) -> io::Result<Udp> {
+        static NEXT: AtomicU32 = AtomicU32::new(Ipv4Addr::new(127, 1, 0, 1).to_bits());
+        if bind.port() == 0 {
+            bind = (Ipv4Addr::from_bits(NEXT.fetch_add(1, Ordering::Relaxed)), 7400).into();
+        }
+        let mut inboxes = inboxes();
+        if inboxes.contains_key(&bind) {
+            return Err(io::ErrorKind::AddrInUse.into());
+        }
+        let timer = Box::pin(tokio::time::sleep(Duration::ZERO));
+        inboxes.insert(bind, Inbox { queue: BTreeMap::new(), count: 0, timer, reader: None });
+        let gate = self.conditions.place(bind, self.region);
+        Ok(Udp::Virtual(Box::new(Socket { address: bind, gate })))
+    }
+
+    async fn listen(&self, _: SocketAddr) -> io::Result<Listener> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    async fn connect(&self, _: SocketAddr) -> io::Result<Stream> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    async fn lookup(&self, _: &str, _: u16) -> io::Result<Vec<SocketAddr>> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+}
+
+struct Inbox {
+    /// Source and payload, ordered by arrival time and then by `count`.
+    queue: BTreeMap<(Instant, u64), (SocketAddr, Vec<u8>)>,
+    count: u64,
+    timer: Pin<Box<Sleep>>,
+    reader: Option<Waker>,
+}
+
+fn inboxes() -> MutexGuard<'static, BTreeMap<SocketAddr, Inbox>> {
+    INBOXES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+#[derive(Debug)]
+struct Socket {
+    address: SocketAddr,
+    gate: Gate,
+}
+
+impl VirtualUdp for Socket {
+    fn send(&self, to: SocketAddr, datagram: &[u8]) -> io::Result<()> {
+        if let Fate::Arrives(delay) = self.gate.conditions().fate(self.gate.region(), to)
+            && let Some(inbox) = inboxes().get_mut(&to)
+        {
+            inbox.count += 1;
+            let due = Instant::now() + delay.max(LATENCY_MIN);
+            inbox.queue.insert((due, inbox.count), (self.address, datagram.to_vec()));
+            if let Some(reader) = inbox.reader.take() {
+                reader.wake();
+            }
+        }
+        Ok(())
+    }
+
+    fn poll_recv(
+        &self,
+        cx: &mut Context<'_>,
+        buf: &mut [u8],
+    ) -> Poll<io::Result<(usize, SocketAddr)>> {
+        let mut inboxes = inboxes();
+        let inbox = inboxes.get_mut(&self.address).expect("an inbox lives as long as its socket");
+        inbox.reader = Some(cx.waker().clone());
+        let Some(first) = inbox.queue.first_entry() else { return Poll::Pending };
+        let (due, _) = *first.key();
+        if due > Instant::now() {
+            inbox.timer.as_mut().reset(due);
+            ready!(inbox.timer.as_mut().poll(cx));
+        }
+        let (from, datagram) = first.remove();
+        let length = datagram.len().min(buf.len());
+        buf[..length].copy_from_slice(&datagram[..length]);
+        Poll::Ready(Ok((length, from)))
+    }
+
+    fn local_addr(&self) -> io::Result<SocketAddr> {
+        Ok(self.address)
+    }
+}
+
+impl Drop for Socket {
+    fn drop(&mut self) {
+        // Dropping the reader's waker can drop another socket, so release the lock first.
+        let inbox = inboxes().remove(&self.address);
+        drop(inbox);
+    }
+}
