@@ -28,6 +28,7 @@ skip() { # REASON
     [ -z "${HEARTH_CI:-}" ]
 }
 
+SECONDS=0
 results=()
 
 # Runs a command, records its duration and returns its exit code. Bash ignores `set -e` inside the
