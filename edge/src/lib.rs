@@ -42,7 +42,7 @@ mod delivery;
 mod drain;
 mod env;
 mod extract;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod known_users;
 mod listener;

@@ -2,7 +2,7 @@
 //! request.
 
 mod bot;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 mod fuzzing;
 
 use std::collections::{BTreeSet, HashMap, HashSet};

@@ -15,7 +15,7 @@
 //! SWIM suspects; it decides nothing.
 
 mod belief;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 pub(crate) mod fuzzing;
 pub(crate) mod handle;
 mod member;

@@ -51,7 +51,7 @@ mod dial;
 mod doorkeeper;
 mod error;
 mod frames;
-#[cfg(fuzzing)]
+#[cfg(feature = "fuzzing")]
 pub mod fuzzing;
 mod gossip;
 mod handshake;

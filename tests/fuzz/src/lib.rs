@@ -1,18 +1,24 @@
-//! Fuzzers: programs that feed our parsers with bytes which nobody has sent yet.
+//! Fuzz targets for the parsers of untrusted input.
 //!
-//! One program in `src/bin` for each parser of bytes from outside. It says what to begin with, and
-//! what must hold beside "no panic": what is read and printed again is the same, what is accepted
-//! keeps the limits, an error is short and has a stable code. `tests/fuzz/run` builds and runs them.
+//! Each [`Target`] has seed inputs and a check of properties beyond "no panic": values survive a
+//! round trip, accepted values respect the limits, and errors are short and have a stable code.
+//! `tests/fuzz/run` runs the targets under libFuzzer; `tests/harness.rs` replays their corpus.
 //!
 //! For every parser it holds that its memory is bounded by the length of what it reads
 //! ([`within_bounds`]).
 
 #![allow(clippy::missing_panics_doc, reason = "a panic is what a fuzzer is for")]
 
-use std::path::PathBuf;
+mod targets;
+
+use std::path::Path;
 
 use data_encoding::HEXLOWER;
 use peak_alloc::PeakAlloc;
+
+pub use targets::TARGETS;
+// The simulator's source files, which that target includes, import this from the crate root.
+use targets::scenarios::fault;
 
 #[global_allocator]
 static MEMORY: PeakAlloc = PeakAlloc;
@@ -27,14 +33,37 @@ const MEMORY_FREE: usize = 4 * 1024 * 1024;
 /// What a refusal may say, bytes: it goes back to whoever sent the bytes, and into logs.
 pub const REFUSAL_BYTES: usize = 1_024;
 
-/// Makes the program of a fuzzer: the inputs to begin with, and what to do with each.
-#[macro_export]
-macro_rules! fuzz {
-    ($seeds:expr, |$input:ident| $check:expr) => {
-        libfuzzer_sys::fuzz_target!(init: $crate::plant($seeds), |input: &[u8]| {
-            $crate::within_bounds(input, |$input: &[u8]| $check)
-        });
-    };
+/// A parser under test.
+#[derive(Debug)]
+pub struct Target {
+    path: &'static str,
+    seeds: fn() -> Vec<Vec<u8>>,
+    check: fn(&[u8]),
+}
+
+impl Target {
+    /// The name of the target's module.
+    #[must_use]
+    pub fn name(&self) -> &'static str {
+        self.path.rsplit("::").next().unwrap_or_default()
+    }
+
+    /// The seed inputs, followed by those committed in `corpus/NAME.hex`.
+    #[must_use]
+    pub fn corpus(&self) -> Vec<Vec<u8>> {
+        let file =
+            Path::new(env!("CARGO_MANIFEST_DIR")).join(format!("corpus/{}.hex", self.name()));
+        [(self.seeds)(), golden(&std::fs::read_to_string(file).unwrap_or_default())].concat()
+    }
+
+    /// Panics if the parser violates a property on this input.
+    pub fn run(&self, input: &[u8]) {
+        within_bounds(input, self.check);
+    }
+}
+
+fn to_bytes<S: AsRef<[u8]>>(seeds: impl IntoIterator<Item = S>) -> Vec<Vec<u8>> {
+    seeds.into_iter().map(|seed| seed.as_ref().to_vec()).collect()
 }
 
 /// Runs a parser, and panics if it takes too much memory.
@@ -45,20 +74,6 @@ pub fn within_bounds(input: &[u8], parse: impl FnOnce(&[u8])) {
     let taken = MEMORY.peak_usage().saturating_sub(before);
     let most = MEMORY_FREE + MEMORY_PER_BYTE * input.len();
     assert!(taken <= most, "{taken} bytes of memory for {} bytes of input", input.len());
-}
-
-/// Puts inputs into the corpus: the first folder that the command line names.
-pub fn plant<S: AsRef<[u8]>>(seeds: impl IntoIterator<Item = S>) {
-    let Some(corpus) = std::env::args_os().skip(1).map(PathBuf::from).find(|path| path.is_dir())
-    else {
-        return;
-    };
-    for (n, seed) in seeds.into_iter().enumerate() {
-        let file = corpus.join(format!("seed-{n}"));
-        if !file.exists() {
-            std::fs::write(file, seed).expect("the corpus can be written");
-        }
-    }
 }
 
 /// The bytes of the samples in a file of `tests/golden`: the last word of each line.

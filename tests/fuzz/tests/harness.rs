@@ -1,14 +1,34 @@
-//! What the fuzzers build on does what it says.
+//! Replays the fuzz corpus without libFuzzer, and tests the helpers that the targets share.
 
-use hearth_fuzz::{documented, golden, joined, parts, within_bounds};
+use std::panic::catch_unwind;
+use std::sync::Mutex;
+
+use hearth_fuzz::{TARGETS, documented, golden, joined, parts, within_bounds};
 // Built with counters, the crate needs whoever reads them.
 use libfuzzer_sys as _;
 
+/// Memory use is measured for the whole process, so the tests that measure it must not overlap.
+static MEASURING: Mutex<()> = Mutex::new(());
+
+#[test]
+fn every_target_passes_on_its_corpus() {
+    let _exclusive = MEASURING.lock();
+    for target in TARGETS {
+        let (name, corpus) = (target.name(), target.corpus());
+        assert!(!corpus.is_empty(), "{name} has no inputs");
+        for input in corpus {
+            let passed = catch_unwind(|| target.run(&input)).is_ok();
+            assert!(passed, "{name} failed on \"{}\"", input.escape_ascii());
+        }
+    }
+}
+
 #[test]
 fn a_parser_that_believes_a_length_is_caught() {
+    let _exclusive = MEASURING.lock();
     within_bounds(b"1 MB", |_| drop(vec![0_u8; 1 << 20]));
     let greedy = || within_bounds(b"16 MB", |_| drop(vec![0_u8; 16 << 20]));
-    assert!(std::panic::catch_unwind(greedy).is_err());
+    assert!(catch_unwind(greedy).is_err());
 }
 
 #[test]

@@ -1,11 +1,11 @@
 //! Frames of a shard's log, and the rows that follow from them.
-#![no_main]
 
 use bytes::Bytes;
 use conversation::log::LogFrame;
 use conversation::projection::project;
 use conversation::sequencer::LoadedConversation;
-use hearth_fuzz::{fuzz, golden};
+
+use crate::golden;
 
 fuzz!(seeds(), |input| {
     let Ok(frame) = LogFrame::from_bytes(&Bytes::copy_from_slice(input)) else { return };

@@ -1,9 +1,9 @@
 //! What clients send after the upgrade: WebSocket frames, whole or in fragments.
-#![no_main]
 
 use edge::fuzzing::websocket;
-use hearth_fuzz::{documented, fuzz};
 use wire::limits;
+
+use crate::documented;
 
 fuzz!(seeds(), |input| {
     let mut texts = 0;

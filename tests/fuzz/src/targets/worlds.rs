@@ -1,7 +1,5 @@
 //! World files.
-#![no_main]
 
-use hearth_fuzz::fuzz;
 use topology::World;
 use topology::world::SHIPPED;
 use wire::UserId;

@@ -1,8 +1,8 @@
 //! Gossip: the datagrams of a neighbour, one after the other.
-#![no_main]
 
-use hearth_fuzz::{fuzz, joined, parts};
 use mesh::fuzzing::{Listener, said};
+
+use crate::{joined, parts};
 
 /// What one datagram may set off. More would make a node a loudspeaker.
 const ANSWERS_MAX: usize = 8;

@@ -1,10 +1,10 @@
 //! What servers send: the SDK reads it, whoever the server is.
-#![no_main]
 
-use hearth_fuzz::{documented, fuzz};
 use serde::Serialize;
 use serde_json::value::{RawValue, to_raw_value};
 use wire::client::event::{self, Envelope, Event};
+
+use crate::documented;
 
 fuzz!(documented(), |input| {
     let Ok(text) = str::from_utf8(input) else { return };

@@ -1,8 +1,8 @@
 //! Frames between nodes, both ways: of a shard's stream, of the control stream, and of a call.
-#![no_main]
 
-use hearth_fuzz::{fuzz, golden};
 use wire::stream::{CallFrame, FromOwner, NodeReply, NodeRequest, ToOwner, ToReplica};
+
+use crate::golden;
 
 fuzz!(seeds(), |input| {
     if let Ok(frame) = ToReplica::from_bytes(input) {

@@ -1,9 +1,9 @@
 //! IRC logs, which `hearth replay` sends again.
-#![no_main]
 
 use bench::replay::log::{self, Log, Skipped};
-use hearth_fuzz::{REFUSAL_BYTES, fuzz};
 use wire::limits;
+
+use crate::REFUSAL_BYTES;
 
 const SEED: &str = "=== ann has joined #tea\n[23:58] <ann> hello, bob: tea?\n[23:59]  * bob nods\n\
                     [00:01:59] <bob> yes  \n[00:02] <bob>\n\n";

@@ -1,7 +1,5 @@
 //! Ids of conversations, nodes, users and messages. Each has one spelling.
-#![no_main]
 
-use hearth_fuzz::fuzz;
 use wire::{ClientMsgId, ConversationId, NodeId, UserId, limits};
 
 const SEEDS: [&str; 4] =

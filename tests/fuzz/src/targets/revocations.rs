@@ -1,7 +1,5 @@
 //! Lists of revoked certificates.
-#![no_main]
 
-use hearth_fuzz::fuzz;
 use mesh::Admission;
 
 fuzz!(["# stolen in May\n00:0A:bc # r2/edge/7\n\n7f\n"], |input| {

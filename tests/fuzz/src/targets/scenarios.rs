@@ -1,12 +1,10 @@
 //! Scenario files of the simulator.
-#![no_main]
 
-use hearth_fuzz::fuzz;
 // The simulator's files need it.
 use toml as _;
 use topology::World;
 
-use self::simulator::{fault, scenario};
+pub(crate) use self::simulator::{fault, scenario};
 
 /// Its pure part. Nobody may link the simulator itself: it replaces functions of libc.
 #[path = "../../../../topology/sim/src"]

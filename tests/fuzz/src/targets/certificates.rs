@@ -1,7 +1,5 @@
 //! Whom a certificate names.
-#![no_main]
 
-use hearth_fuzz::fuzz;
 use mesh::fuzzing::{certificate, issued};
 
 fuzz!(seeds(), |input| {

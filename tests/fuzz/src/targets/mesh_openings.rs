@@ -1,8 +1,8 @@
 //! How links and streams between nodes begin: headers and notices.
-#![no_main]
 
-use hearth_fuzz::{fuzz, golden};
 use wire::stream::{Notice, REPORTED_LINKS_MAX, StreamHeader};
+
+use crate::golden;
 
 fuzz!(seeds(), |input| {
     if let Ok(header) = StreamHeader::from_bytes(input) {

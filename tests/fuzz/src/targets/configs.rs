@@ -1,13 +1,11 @@
 //! Config files of nodes: `nodes.toml`, and a section with a field of every form that `core.toml`
 //! and `edge.toml` have.
-#![no_main]
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::LazyLock;
 
-use hearth_fuzz::fuzz;
 use server::node_process::origins;
 use topology::{Addresses, World, addresses};
 

@@ -1,7 +1,4 @@
 //! Journals and high-water files of the embedded store, as a damaged disk gives them back.
-#![no_main]
-
-use hearth_fuzz::fuzz;
 
 use self::embedded::{Found, batch, high_water, item, read};
 

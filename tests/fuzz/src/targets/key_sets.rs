@@ -1,8 +1,6 @@
 //! Key sets of identity providers (JWKS).
-#![no_main]
 
 use auth::Jwks;
-use hearth_fuzz::fuzz;
 
 const SEEDS: [&str; 2] = [
     r#"{"keys":[{"kty":"OKP","crv":"Ed25519","kid":"a","use":"sig","alg":"EdDSA","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}"#,

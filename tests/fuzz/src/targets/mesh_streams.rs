@@ -1,8 +1,8 @@
 //! Streams between nodes: frames of a given length, in parts as the network delivers them.
-#![no_main]
 
-use hearth_fuzz::{fuzz, joined, parts};
 use mesh::fuzzing::frames;
+
+use crate::{joined, parts};
 
 const LIMIT: usize = 64;
 

@@ -1,5 +1,4 @@
 //! Rows of the store: projections of every kind, and leases.
-#![no_main]
 
 use std::fmt::Debug;
 
@@ -8,7 +7,8 @@ use conversation::projection::{
     MemberRow, MessageRow, Projection, ReadCursorRow, ReadReceiptRow, RoleRow,
 };
 use conversation::shard::{CoreLease, Fork, Lease};
-use hearth_fuzz::{fuzz, golden};
+
+use crate::golden;
 
 fuzz!(golden(include_str!("../../../../crates/conversation/tests/golden/rows.hex")), |input| {
     survives::<FactsRow>(input);

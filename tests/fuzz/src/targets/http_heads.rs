@@ -1,13 +1,13 @@
 //! Parameters and headers of HTTP requests: the first line is a path, the others are headers.
-#![no_main]
 
 use std::net::{IpAddr, Ipv4Addr};
 
 use edge::fuzzing::{forwarded_for, handshake, parameters, token};
 use edge::{Proxies, ProxiesTell};
-use hearth_fuzz::{REFUSAL_BYTES, fuzz};
 use http::{HeaderName, HeaderValue, Request, Uri};
 use serde::Deserialize;
+
+use crate::REFUSAL_BYTES;
 
 const SEEDS: [&str; 3] = [
     "/v1/inbox?limit=20&cursor=cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6\nauthorization: Bearer a.b.c",

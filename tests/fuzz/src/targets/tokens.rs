@@ -1,10 +1,8 @@
 //! Tokens as strangers show them, and the claims of those that are well signed.
-#![no_main]
 
 use std::sync::LazyLock;
 
 use auth::{Claims, DevIssuer, StreamKey, TokenKind, Verifier, VerifierOptions};
-use hearth_fuzz::fuzz;
 use wire::{ErrorCode, TenantId, UserId};
 
 const NOW_MS: u64 = 1_800_000_000_000;

@@ -1,10 +1,8 @@
 //! Bodies of HTTP requests.
-#![no_main]
 
 use std::fmt::Debug;
 
 use edge::fuzzing::body;
-use hearth_fuzz::{REFUSAL_BYTES, fuzz};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use wire::ErrorCode;
@@ -12,6 +10,8 @@ use wire::client::http::{
     ChangeMembers, ChangeSettings, CreateGroup, CreateInvite, OpenConversation, PostMessage,
     StreamTokenRequest,
 };
+
+use crate::REFUSAL_BYTES;
 
 const SEEDS: [&str; 7] = [
     r#"{"device_id":"phone"}"#,

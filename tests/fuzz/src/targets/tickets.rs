@@ -1,8 +1,6 @@
 //! TLS session tickets that a client shows to an edge.
-#![no_main]
 
 use edge::fuzzing::{open_ticket, seal_ticket};
-use hearth_fuzz::fuzz;
 
 const SESSION: &[u8] = b"a session";
 

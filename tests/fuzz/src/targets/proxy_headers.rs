@@ -1,8 +1,6 @@
 //! The header that a proxy puts before a connection (PROXY protocol, version 2).
-#![no_main]
 
 use edge::fuzzing::proxy_header;
-use hearth_fuzz::fuzz;
 
 const SEEDS: [&[u8]; 3] = [
     b"\r\n\r\n\0\r\nQUIT\n\x21\x11\0\x0c\xc0\0\x02\x07\x0a\0\0\x01\0\x50\x01\xbbGET /",

@@ -1,11 +1,11 @@
 //! What clients send in text frames.
-#![no_main]
 
-use hearth_fuzz::{REFUSAL_BYTES, documented, fuzz};
 use wire::client::Request;
 use wire::client::request::{RequestBody, RequestError};
 use wire::command::Amendment;
 use wire::{ErrorCode, limits};
+
+use crate::{REFUSAL_BYTES, documented};
 
 fuzz!(documented(), |input| {
     let Ok(text) = str::from_utf8(input) else { return };
