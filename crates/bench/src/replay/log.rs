@@ -257,15 +257,12 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "soak: irc-logs"]
     fn real_logs_are_read_whole() {
-        let folder = std::env::var_os("HEARTH_IRC_LOGS").map_or_else(
-            || Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../shared/data/ubuntu-irc"),
-            std::path::PathBuf::from,
-        );
-        let Ok(entries) = std::fs::read_dir(&folder) else {
-            eprintln!("skipped: no logs in {}; set HEARTH_IRC_LOGS", folder.display());
-            return;
+        let Some(folder) = std::env::var_os("HEARTH_IRC_LOGS").map(std::path::PathBuf::from) else {
+            return eprintln!("SKIPPED: set HEARTH_IRC_LOGS to a directory of IRC logs");
         };
+        let entries = std::fs::read_dir(&folder).unwrap();
         let mut files = 0;
         for entry in entries
             .flatten()
