@@ -185,7 +185,7 @@ async fn a_slow_reader_gets_all_of_a_long_answer() {
 async fn an_idle_connection_and_one_that_asks_nothing_end() {
     let limits = Limits {
         http_head: Duration::from_millis(400),
-        http_idle: Duration::from_millis(900),
+        http_idle: Duration::from_secs(3),
         ..Limits::default()
     };
     let secured = Secured::with(limits).await;
