@@ -11,7 +11,7 @@ mod tree;
 /// Dependencies between crates, and the owner of each outside library.
 mod arrows;
 /// Files of a crate that need each other.
-mod circles;
+mod cycles;
 /// Every outside crate is used, and is explained.
 mod dependencies;
 /// Headers, sizes, imports and the names of tests.
