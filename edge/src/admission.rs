@@ -30,11 +30,11 @@ use page_memory::{PageBudget, Reservation};
 use rates::{DeviceGroup, RateLimits, RequestKind, device_type};
 use shedding::Shedding;
 
-/// A client with too many sessions is asked to wait so long.
+/// Retry delay for a client that has reached a session limit.
 const SESSIONS_RETRY: Duration = Duration::from_secs(5);
 
-/// A stranger whose address has sent too many is asked to wait so long: users behind the same one
-/// make room as soon as they have shown their tokens.
+/// Retry delay for an address with too many unauthenticated connections. It is short because other
+/// users behind the address release their permits as soon as they authenticate.
 const UNAUTHENTICATED_RETRY: Duration = Duration::from_secs(5);
 
 /// Smaller frames cost less than their system call, and are exempt from the byte-rate limit.
@@ -42,12 +42,12 @@ pub(crate) const LARGE_FRAME_BYTES: usize = 4 * 1024;
 /// How far a user's large frames may run ahead of the byte rate.
 const LARGE_FRAME_BURST: Duration = Duration::from_millis(8);
 
-/// What a request must show.
+/// The kind of endpoint, which determines the accepted tokens.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Endpoint {
-    /// `GET /v1/stream`: an identity or a stream token.
+    /// `GET /v1/stream`, which accepts identity and stream tokens.
     Stream,
-    /// Everything else: an identity token.
+    /// Every other endpoint. Only identity tokens are accepted.
     Api,
 }
 
@@ -92,7 +92,8 @@ impl Admission {
         residency::check(&self.env, endpoint, &actor.tenant)?;
         if self.is_draining() {
             let alternatives = residency::alternatives(&self.env, &actor.tenant);
-            let refused = Refused::new(ErrorCode::Draining, "this edge goes away; use another one");
+            let refused =
+                Refused::new(ErrorCode::Draining, "this edge is draining; connect to another edge");
             return Err(refused.retry_after_ms(1_000).alternatives(alternatives));
         }
         if endpoint == Endpoint::Api {
@@ -136,7 +137,7 @@ impl Admission {
         let handshake = self.handshakes.try_acquire(Instant::now()).map_err(|wait| {
             metrics::counter!("hearth_edge_starts_put_off_total").increment(1);
             let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
-            Refused::new(ErrorCode::Overloaded, "too many clients come at once")
+            Refused::new(ErrorCode::Overloaded, "too many clients are connecting; retry later")
                 .retry_after_ms(wait_ms)
         })?;
         Ok((device, handshake))
@@ -155,7 +156,7 @@ impl Admission {
     /// Counts a session against the client address that a proxy forwarded.
     pub(crate) fn acquire_address(&self, address: IpAddr) -> Result<AddressPermit, Refused> {
         self.addresses.connect(address).map_err(|LimitExceeded| {
-            rates::refused(SESSIONS_RETRY, "address", "sessions of one address").into()
+            rates::refused(SESSIONS_RETRY, "address", "sessions from one address").into()
         })
     }
 
@@ -188,20 +189,17 @@ impl Admission {
     }
 }
 
-/// What a client is told when the edge has too many sessions.
 fn overloaded() -> Refused {
     Refused::new(ErrorCode::Overloaded, "too many sessions").retry_after_ms(1_000)
 }
 
-/// What a client is told that has too many sessions.
 pub(crate) fn too_many_sessions(actor: &Actor) -> Refused {
     let kind = device_type(actor.device.as_ref());
-    let what = format!("sessions of one user from devices of type \"{kind}\"");
+    let what = format!("sessions for this user on devices of type \"{kind}\"");
     rates::refused(SESSIONS_RETRY, "session", &what).into()
 }
 
-/// What a stranger is told when their address has sent too many.
 pub(crate) fn too_many_unauthenticated() -> Refused {
-    let what = "connections of one address without a good token";
+    let what = "unauthenticated connections from one address";
     rates::refused(UNAUTHENTICATED_RETRY, "stranger", what).into()
 }

@@ -1,6 +1,6 @@
-//! HTTP: what clients ask outside of a stream. From the [gate](crate::gate); over the same
-//! [route](crate::route) as the frames of sessions, to the home of the conversation. Bodies are
-//! `wire::client::http`; every error is a [problem](problem).
+//! The HTTP API. Requests reach the shard owner over the same [route](crate::route) as session
+//! frames. Bodies are defined in `wire::client::http`, and every error is a [problem
+//! document](crate::problem).
 
 mod bots;
 mod browsers;
@@ -33,7 +33,7 @@ use wire::ErrorCode;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// Every path there is.
+/// Builds the router for the API and for the routes of the transports.
 pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Router {
     transports
         .route("/v1/ws/token", post(token::stream_token))
@@ -73,8 +73,7 @@ pub(crate) fn router(shared: Arc<Shared>, transports: Router<Arc<Shared>>) -> Ro
         .merge(services::router())
         .fallback(web::file)
         .method_not_allowed_fallback(|| async {
-            let refused =
-                Refused::new(ErrorCode::BadRequest, "this path does not know this method");
+            let refused = Refused::new(ErrorCode::BadRequest, "method not allowed for this path");
             refused.status(StatusCode::METHOD_NOT_ALLOWED).into_response()
         })
         .layer(middleware::from_fn(browsers::require_single_host))

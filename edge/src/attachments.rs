@@ -1,4 +1,4 @@
-//! Has the media service describe the attachments of a draft, before the draft goes to its home.
+//! Resolves a draft's attachments through the media service before the draft is sent to its home.
 
 use shard_client::calls;
 use wire::client::AttachmentPayload;
@@ -11,10 +11,11 @@ use wire::{ConversationId, MessageId};
 use crate::env::Env;
 use crate::problem::internal;
 
-/// A draft without attachments costs nothing.
+/// Fills in the metadata of the attachments. Returns immediately if there are none.
 ///
 /// # Errors
-/// The service's refusal: a file is not ready, or the sender may not read it. Nothing was sent.
+/// The service's error if a file is not ready or the sender may not read it. The message has not
+/// been sent.
 pub(crate) async fn resolve(
     env: &Env,
     sender: &Actor,

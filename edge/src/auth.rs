@@ -84,13 +84,14 @@ impl Auth {
         }
     }
 
-    /// Whenever keys change, closes the sessions whose key or issuer is gone.
+    /// Closes the sessions whose key or issuer is no longer trusted, after each key change.
     pub(crate) async fn end_withdrawn_sessions(self: Arc<Self>) {
         let mut changes = self.issuers.changes();
         changes.mark_changed();
         while changes.changed().await.is_ok() {
             for session in self.sessions.all() {
-                // In this order: a session may have just shown a key that is newer than this round.
+                // Read the session's key before the verifier: the session may have just renewed
+                // with a key that is newer than this change.
                 let signed_by = session.signed_by();
                 if !self.verifier().trusts(signed_by) {
                     session.outbox.close(TOKEN_WITHDRAWN);

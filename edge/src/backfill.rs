@@ -1,13 +1,13 @@
-//! Brings a session to where a conversation is, from history, in order and at the client's pace:
-//! after a `sync`, after its outbox was full, and when it joins a conversation that others here
-//! were served beyond.
+//! Catches a session up from history, in order and as fast as the client reads. This happens after
+//! a `sync`, after an outbox overflow, and when a session joins a conversation whose feed has
+//! already advanced at this edge.
 //!
-//! While that lasts, the session is off the live events of that conversation. Two steps: messages
-//! by `seq`, up to where the session was paused (only for a `sync`); then changes by `ver`, until
-//! what is missing is at hand in the [delivery](crate::delivery), where it rejoins. So there is
-//! neither a hole nor a double.
+//! During a backfill, the session receives no live events of that conversation. A `sync` first gets
+//! messages by `seq`, up to where the session was paused. Every backfill then gets changes by
+//! `ver`, until [delivery](crate::delivery) has the rest buffered and the session rejoins the live
+//! feed. There are no gaps and no duplicates.
 //!
-//! One task per session, and only while there is something to do.
+//! Each session has at most one backfill task, which exits when it has no work.
 
 mod flights;
 mod gap;
@@ -72,8 +72,8 @@ impl Backfills {
     }
 }
 
-/// How many other frames a `sync` of so many conversations weighs, among those of a session that
-/// are not answered: each of them may become an answer of its own.
+/// Returns how many pending requests a `sync` of `conversations` counts as. Each conversation may
+/// produce a response of its own.
 pub(crate) fn weight(conversations: usize) -> u32 {
     1 + u32::try_from(conversations / 64).unwrap_or(u32::MAX / 2)
 }

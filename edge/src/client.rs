@@ -27,56 +27,49 @@ use receipts::SentReceipts;
 use send_queues::SendQueues;
 use typing::Typing;
 
-/// What is shared between a session's task and those who reach it.
 pub(crate) struct Session {
-    /// Unique in this process.
+    /// Unique within this edge.
     pub(crate) number: u64,
-    /// Who it is.
     pub(crate) actor: Actor,
-    /// Whether its device's name came with the token, and holds wherever it connects.
+    /// Whether the device ID came from the client or its token, and is therefore stable across
+    /// connections.
     pub(crate) has_device_id: bool,
-    /// When it began, milliseconds since 1970.
+    /// The start time, in Unix milliseconds.
     pub(crate) since_ms: u64,
-    /// When its token ends, or its longest life, milliseconds since 1970; and what vouches for its
-    /// user.
+    /// The expiry time in Unix milliseconds, and the key that signed the session's token.
     credential: Mutex<(u64, SignedBy)>,
-    /// Closes when the latest `token.renew` is answered.
+    /// Closed when the latest `token.renew` has been processed.
     renewal: Mutex<Option<oneshot::Receiver<()>>>,
-    /// The number of the ticket by which it is resumed.
+    /// The number of the session's resume ticket.
     pub(crate) ticket: u128,
-    /// Its client has sent a frame.
     has_received_frame: AtomicBool,
-    /// What waits to be written.
     pub(crate) outbox: Outbox,
-    /// Frames sent on to a home and not answered.
+    /// The weighted number of client requests that await a response.
     pending_requests: AtomicU32,
-    /// Last sign of life, milliseconds of the edge's clock.
+    /// When the client was last active, in milliseconds on the edge's clock.
     seen_ms: AtomicU64,
-    /// Last ping, as above.
+    /// When the last ping was sent, on the same clock.
     pinged_ms: AtomicU64,
-    /// Since when the socket has taken nothing though something waits; 0: it takes.
+    /// Since when writes have been blocked, on the same clock, or 0 if they are not.
     stalled_ms: AtomicU64,
-    /// Its messages are refused until then, milliseconds of the edge's clock; 0: they are not.
+    /// Until when messages are rejected, on the same clock.
     refused_until_ms: AtomicU64,
-    /// The conversations that it is attached to, sorted. None once it has ended: nothing is
-    /// attached any more.
+    /// The attached conversations, sorted. `None` after the session has ended, which prevents
+    /// further attaches.
     attached: Mutex<Option<Vec<ConversationId>>>,
-    /// What a backfill is to bring, while there is something.
     pub(crate) backfill: BackfillQueue,
-    /// Sends that wait for the media service, or behind one that does.
+    /// Sends that wait for the media service, or are queued behind one that does.
     pub(crate) send_queues: SendQueues,
     typing: Mutex<Typing>,
-    /// What it has said of reading.
     sent_receipts: Mutex<SentReceipts>,
-    /// None: its user's own stream has not answered yet.
+    /// `None` until they have been read from the user's own stream.
     privacy_settings: Mutex<Option<Arc<PrivacySettings>>>,
 }
 
-/// What a user lets others see, and wants to see of them.
 #[derive(Debug, Default)]
 pub(crate) struct PrivacySettings {
     pub(crate) privacy: Arc<Privacy>,
-    /// What they read, and what others do.
+    /// Whether the user shares read receipts and sees those of others.
     pub(crate) read_receipts: bool,
 }
 
@@ -88,7 +81,7 @@ impl Session {
         now_ms: u64,
         account: Account,
     ) -> Self {
-        // A device that has no name keeps this one while it is connected.
+        // A device without an ID gets a random one for this connection.
         let has_device_id = actor.device.is_some();
         let device = || DeviceId::new(format!("dev_{}", random_id()));
         actor.device = actor.device.or_else(|| device().ok());
@@ -116,12 +109,12 @@ impl Session {
         }
     }
 
-    /// What its user allows, once that is known.
+    /// Returns the user's privacy settings, once they are known.
     pub(crate) fn privacy_settings(&self) -> Option<Arc<PrivacySettings>> {
         self.privacy_settings.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
-    /// The latest counts.
+    /// Stores the privacy settings unless newer ones are already known.
     pub(crate) fn allow(&self, privacy_settings: PrivacySettings) {
         let mut known = self.privacy_settings.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_ref().is_none_or(|known| known.privacy.since <= privacy_settings.privacy.since)
@@ -130,17 +123,18 @@ impl Session {
         }
     }
 
-    /// Whether this is the first frame of its client.
+    /// Records a client frame and returns whether it is the first.
     pub(crate) fn is_first_frame(&self) -> bool {
         !self.has_received_frame.swap(true, Ordering::Relaxed)
     }
 
-    /// What vouches for its user.
+    /// Returns the key that signed the session's token.
     pub(crate) fn signed_by(&self) -> SignedBy {
         self.credential().1
     }
 
-    /// Delays a renewal until the earlier ones have ended, so the token that came last counts.
+    /// Delays a renewal until earlier ones have finished, so that the last token received takes
+    /// effect.
     pub(crate) fn queue_renewal<F: Future<Output = ()>>(
         &self,
         renewal: F,
@@ -149,7 +143,7 @@ impl Session {
         let earlier = self.renewal.lock().unwrap_or_else(PoisonError::into_inner).replace(ended);
         async move {
             if let Some(earlier) = earlier {
-                // Nothing is ever sent: only the end counts.
+                // The channel carries no value; it only signals by closing.
                 let _ = earlier.await;
             }
             renewal.await;
@@ -157,7 +151,7 @@ impl Session {
         }
     }
 
-    /// Another token vouches for its user from now on.
+    /// Replaces the session's credential.
     pub(crate) fn renew(&self, expires_ms: u64, signed_by: SignedBy) {
         *self.credential() = (expires_ms, signed_by);
     }
@@ -166,13 +160,13 @@ impl Session {
         self.credential.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Names it among the subscribers of a conversation.
+    /// Returns the session's ID among the subscribers of a conversation.
     pub(crate) fn id(&self) -> SubscriberId {
         SubscriberId(self.number)
     }
 
-    /// Remembers that it is attached. False when it was already; none when it has ended: do not
-    /// attach.
+    /// Records an attached conversation. Returns whether it is new, or `None` if the session has
+    /// ended and must not be attached.
     pub(crate) fn note_attached(&self, conversation: ConversationId) -> Option<bool> {
         let mut attached = self.attached();
         let list = attached.as_mut()?;
@@ -183,7 +177,6 @@ impl Session {
         Some(place.is_err())
     }
 
-    /// The inverse.
     pub(crate) fn note_detached(&self, conversation: &ConversationId) {
         if let Some(list) = &mut *self.attached()
             && let Ok(at) = list.binary_search(conversation)
@@ -192,12 +185,12 @@ impl Session {
         }
     }
 
-    /// Whether it gets the events of this conversation, or is about to.
+    /// Returns whether the session is attached, or being attached, to a conversation.
     pub(crate) fn is_attached(&self, conversation: &ConversationId) -> bool {
         self.attached().as_ref().is_some_and(|list| list.binary_search(conversation).is_ok())
     }
 
-    /// Nothing is attached from now on. Returns what was.
+    /// Prevents further attaches and returns the attached conversations.
     pub(crate) fn end_attached(&self) -> Vec<ConversationId> {
         self.attached().take().unwrap_or_default()
     }
@@ -206,7 +199,7 @@ impl Session {
         self.attached.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether others are told that its user writes, or has stopped.
+    /// Returns whether a typing signal should be forwarded. See [`Typing::should_forward`].
     pub(crate) fn should_forward_typing(
         &self,
         conversation: ConversationId,
@@ -217,51 +210,50 @@ impl Session {
         typing.should_forward(conversation, active, now_ms)
     }
 
-    /// Who it is, without the name that its device has for this connection only.
+    /// Returns the actor without a device ID that was generated for this connection.
     pub(crate) fn named_actor(&self) -> Actor {
         let device = self.actor.device.clone().filter(|_| self.has_device_id);
         Actor { device, ..self.actor.clone() }
     }
 
-    /// Works on what it has said of reading.
     pub(crate) fn sent_receipts(&self) -> MutexGuard<'_, SentReceipts> {
         self.sent_receipts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// One more frame went to a home.
+    /// Counts one pending request.
     pub(crate) fn begin_request(&self) {
         self.begin_requests(1);
     }
 
-    /// A frame that weighs as much as so many.
+    /// Counts a pending request as `weight` requests.
     pub(crate) fn begin_requests(&self, weight: u32) {
         self.pending_requests.fetch_add(weight, Ordering::Relaxed);
     }
 
-    /// It is answered: here.
+    /// Completes one pending request and queues its response.
     pub(crate) fn end_request(&self, answer: Encoded) {
         self.pending_requests.fetch_sub(1, Ordering::Relaxed);
         self.outbox.answer(answer);
     }
 
-    /// It is over; the answer went another way.
+    /// Completes a pending request whose response was queued separately.
     pub(crate) fn end_requests(&self, weight: u32) {
         self.pending_requests.fetch_sub(weight, Ordering::Relaxed);
         self.outbox.wake();
     }
 
-    /// Frames sent on to a home and not answered.
+    /// Returns the weighted number of pending requests.
     pub(crate) fn requests(&self) -> usize {
         self.pending_requests.load(Ordering::Relaxed) as usize
     }
 
-    /// One of its messages was refused for so long. Those that were sent right behind it are
-    /// refused too, or they would pass it.
+    /// Rejects all messages for `wait_ms` after one was rate limited. Otherwise later messages
+    /// could overtake its retry.
     pub(crate) fn refuse_sends(&self, now_ms: u64, wait_ms: u64) {
         self.refused_until_ms.store(now_ms.saturating_add(wait_ms), Ordering::Relaxed);
     }
 
-    /// How long its messages are refused from now on, milliseconds.
+    /// Returns the remaining time for which messages are rejected, in milliseconds.
     pub(crate) fn sends_refused_ms(&self, now_ms: u64) -> Option<u64> {
         let until = self.refused_until_ms.load(Ordering::Relaxed);
         until.checked_sub(now_ms).filter(|wait| *wait > 0)
@@ -281,7 +273,7 @@ impl Session {
         self.stalled_ms.store(0, Ordering::Relaxed);
     }
 
-    /// Looks at the clocks, about once a second: pings, or closes.
+    /// Sends a ping or closes the session when a deadline has passed. Called about once a second.
     pub(crate) fn tick(&self, now_ms: u64, wall_ms: u64, limits: &Limits) {
         let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
         let heartbeat = millis(limits.heartbeat);
@@ -302,29 +294,26 @@ impl Session {
     }
 }
 
-/// Not to be guessed.
+/// Returns an unguessable identifier.
 pub(crate) fn random_id() -> String {
     let random: [u8; 16] = rand::random();
     data_encoding::BASE32_NOPAD.encode(&random).to_lowercase()
 }
 
-const TOKEN_EXPIRED: Close =
-    Close { code: close::TOKEN_EXPIRED, reason: "the token's time is over" };
-/// Its key or its issuer is not trusted any more.
+const TOKEN_EXPIRED: Close = Close { code: close::TOKEN_EXPIRED, reason: "the token has expired" };
+/// The token's key or issuer is no longer trusted.
 pub(crate) const TOKEN_WITHDRAWN: Close =
     Close { code: close::TOKEN_EXPIRED, reason: "the token's key was withdrawn" };
-/// An operator has ended it.
 pub(crate) const ENDED_BY_OPERATOR: Close =
     Close { code: close::TOKEN_EXPIRED, reason: "an operator ended the session" };
-/// Its user has removed the device.
 pub(crate) const DEVICE_REMOVED: Close =
     Close { code: close::SESSION_MOVED, reason: "the user has removed this device" };
-/// Its user goes on with another one.
 pub(crate) const RESUMED_ELSEWHERE: Close =
-    Close { code: close::SESSION_MOVED, reason: "the session goes on elsewhere" };
-const HEARTBEAT_MISSED: Close = Close { code: close::HEARTBEAT_MISSED, reason: "no sign of life" };
-/// A client that does not read.
-pub(crate) const TOO_SLOW: Close = Close { code: close::TOO_SLOW, reason: "too slow for too long" };
+    Close { code: close::SESSION_MOVED, reason: "the session was resumed elsewhere" };
+const HEARTBEAT_MISSED: Close =
+    Close { code: close::HEARTBEAT_MISSED, reason: "heartbeat timed out" };
+pub(crate) const TOO_SLOW: Close =
+    Close { code: close::TOO_SLOW, reason: "the client is reading too slowly" };
 
 #[cfg(test)]
 mod tests {
@@ -365,7 +354,7 @@ mod tests {
     }
 
     #[test]
-    fn a_client_that_answers_pings_stays_and_a_silent_one_goes_after_two_heartbeats() {
+    fn a_silent_client_is_closed_after_two_heartbeats_and_a_responsive_one_is_not() {
         let (responsive, silent) = (session(), session());
         for now in (0..60).map(|second| second * SECOND) {
             for session in [&responsive, &silent] {
@@ -378,7 +367,7 @@ mod tests {
     }
 
     #[test]
-    fn a_session_ends_with_its_token_and_when_its_client_reads_nothing() {
+    fn a_session_closes_when_its_token_expires_or_its_writes_stall() {
         let (expired, stalled) = (session(), session());
         expired.tick(0, 100 * SECOND - 1, &limits());
         assert_eq!(code(&expired), None);
@@ -392,7 +381,7 @@ mod tests {
     }
 
     #[test]
-    fn a_device_without_a_name_gets_one_that_its_messages_carry() {
+    fn a_device_without_an_id_gets_a_unique_one() {
         let (one, other) = (session(), session());
         assert!(one.actor.device.is_some() && one.actor.device != other.actor.device);
     }

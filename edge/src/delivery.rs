@@ -1,13 +1,13 @@
-//! The interest of this edge in the conversations of one shard: which of them have sessions here,
-//! and what the owner is told of that. From sessions that start and users who join; to the shard's
-//! [link](crate::route::link).
+//! Fans the changes of conversations out to sessions. An [`Interest`] holds this edge's
+//! subscriptions in one shard and produces the watches for that shard's link.
 //!
-//! It drives [`conversation::delivery`], which decides who gets what: one lock a shard, never held
-//! across an await. Effects that need another lock or a task are handed back, in [`Effects`].
+//! It drives [`conversation::delivery`], which decides which session receives which change. There
+//! is one lock per shard, never held across an await. Work that needs another lock or a task is
+//! returned in [`Effects`].
 //!
-//! The home alone decides who is a member. A session that starts is attached after the owner has
-//! named its user among the members, and one whose user joins, from the change on that made them
-//! one. The change that removes them detaches it.
+//! Only the home decides membership. A new session is attached once the owner has confirmed its
+//! user as a member. When a user joins, their sessions are attached from the change that added
+//! them, and the change that removes them detaches their sessions.
 
 pub(crate) mod dispatcher;
 pub(crate) mod effects;
@@ -36,41 +36,40 @@ use encoder::{EncodedEvent, EventEncoder};
 use recipient::{AttachGuard, Recipient};
 use relayed::{Source, ToRelay};
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Interest {
     conversations: HashMap<ConversationId, Entry>,
-    /// To be watched, or watched again, with the next frames.
+    /// Conversations whose watch must be sent or resent.
     dirty: Vec<ConversationId>,
-    /// Watches without an answer on the current stream.
+    /// Watches that await a response on the current stream, by request ID.
     pending: HashMap<u64, ConversationId>,
-    /// Without sessions, and since when.
+    /// Conversations without sessions, and since when.
     idle: Vec<(ConversationId, Instant)>,
     unwatch: Vec<ConversationId>,
-    /// None while there is no feed relay.
+    /// `None` while there is no feed relay.
     relay: Option<ToRelay>,
     next_rid: u64,
-    /// Streams to owners, so far.
+    /// The number of streams opened so far, which identifies the current one.
     streams: u64,
 }
 
-/// A conversation that is watched.
+/// A watched conversation.
 #[derive(Default)]
 pub(crate) struct Entry {
     watched: Watched<Recipient, EncodedEvent>,
     source: Source,
-    /// It stands in the list of those to be watched.
+    /// Whether the conversation is in [`Interest::dirty`].
     dirty: bool,
-    /// To be watched again at the next tick.
+    /// Whether to resend the watch at the next tick.
     retry: bool,
-    /// Both members of a direct conversation, as its owner said last.
+    /// The two members of a direct conversation, as last reported by the owner.
     pair: Vec<UserId>,
-    /// The last change that an answer of the owner has shown to anybody here.
+    /// The highest version that a response has shown to any client of this edge.
     shown_ver: u64,
 }
 
 impl Entry {
-    /// All who get a direct conversation hear of its other member.
+    /// Subscribes the live sessions of a direct conversation to the presence of the other member.
     fn add_direct_peer(&self, effects: &mut Effects) {
         for Recipient { session, .. } in self.watched.live().filter(|_| !self.pair.is_empty()) {
             let other = self.pair.iter().find(|user| **user != session.actor.user);
@@ -79,8 +78,8 @@ impl Entry {
     }
 }
 
-/// Interprets what the rules have decided for a conversation, as far as that is done under the
-/// lock.
+/// Applies the decisions of the delivery rules that are safe under the lock, and records the rest
+/// in `effects`.
 fn collect(
     conversation: ConversationId,
     stream: u64,
@@ -109,7 +108,7 @@ fn collect(
 }
 
 impl Interest {
-    /// A session is to get the events of a conversation from `from` on.
+    /// Subscribes a session to a conversation, starting at `from`.
     pub(crate) fn attach(
         &mut self,
         session: &Arc<Session>,
@@ -122,7 +121,8 @@ impl Interest {
         let watched = &mut self.conversations.entry(conversation).or_default().watched;
         let who = || Recipient::new(session.clone(), guard);
         match from {
-            // The news that the user is in again may be here before the change that removes them.
+            // The notice that the user was added again may arrive before the change that removed
+            // them.
             StartAt::After(ver) if !is_new => watched.note_readd(session.id(), ver),
             StartAt::Now { .. } if !is_new => {}
             StartAt::After(ver) => {
@@ -142,7 +142,7 @@ impl Interest {
         }
     }
 
-    /// A session that was attached has ended.
+    /// Records that an attached session has ended.
     pub(crate) fn detach(&mut self, conversation: &ConversationId) {
         let Some(entry) = self.conversations.get_mut(conversation) else { return };
         entry.watched.note_ended();
@@ -155,7 +155,7 @@ impl Interest {
         }
     }
 
-    /// The owner's answer to a watch.
+    /// Handles the owner's response to a watch.
     pub(crate) fn watching(
         &mut self,
         rid: u64,
@@ -167,10 +167,10 @@ impl Interest {
         let watched = &mut entry.watched;
         match result {
             Ok(Answer::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms }) => {
-                // In the order of the question, which was sorted.
+                // `members` is sorted, because it keeps the order of the request.
                 let is_member = |user: &UserId| members.binary_search(user).is_ok();
                 let head = Place { ver: head_ver, seq: head_seq };
-                // An older owner does not say when: then it may have been right now.
+                // Older owners omit the timestamp, so assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let at = ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
                 let pending =
@@ -194,12 +194,12 @@ impl Interest {
         self.note_if_idle(&conversation);
     }
 
-    /// The term of the last change of a conversation that was delivered, if known.
+    /// Returns the epoch of a conversation's last delivered change, if known.
     pub(crate) fn epoch(&self, conversation: &ConversationId) -> Option<Epoch> {
         self.conversations.get(conversation)?.watched.epoch()
     }
 
-    /// A change came from the owner, by feed or in answer to a question for a hole.
+    /// Delivers a change from the feed, or from a query that fills a hole.
     pub(crate) fn delivered(
         &mut self,
         delivery: Delivery,
@@ -219,7 +219,7 @@ impl Interest {
         self.leave_owner(&conversation);
     }
 
-    /// The question for a hole was answered, with changes or with a failure.
+    /// Handles the result of a query for a hole. `changes` is empty if the query failed.
     pub(crate) fn hole_answered(
         &mut self,
         hole: Hole,
@@ -229,8 +229,8 @@ impl Interest {
     ) {
         let Hole { conversation, stream, .. } = hole;
         if stream != self.streams {
-            // Another owner may have another history. Its watch brings what is missing, from the
-            // fork on.
+            // A new owner may have a different history. The new watch delivers the missing changes
+            // from the fork onwards.
             return;
         }
         if changes.is_empty() {
@@ -245,8 +245,8 @@ impl Interest {
         }
     }
 
-    /// Takes a session off the live events of a conversation, because it is to be brought what it
-    /// missed. None when it is not attached.
+    /// Takes a session off the live feed of a conversation for a backfill. Returns `None` if the
+    /// session is not attached.
     pub(crate) fn pause(
         &mut self,
         session: &Session,
@@ -255,7 +255,7 @@ impl Interest {
         self.conversations.get_mut(conversation)?.watched.pause(session.id())
     }
 
-    /// A session that was paused asks to be live again.
+    /// Tries to return a paused session to the live feed.
     pub(crate) fn rejoin(
         &mut self,
         session: &Session,
@@ -273,8 +273,8 @@ impl Interest {
         rejoined
     }
 
-    /// The change `ver` removed a session's user: the session gets no more of the conversation. If
-    /// the user is in again, the place is returned after which they get everything.
+    /// Detaches a session whose user was removed by the change `ver`. If the user has been added
+    /// again, returns the position to continue from instead.
     pub(crate) fn remove(
         &mut self,
         session: &Session,
@@ -301,7 +301,7 @@ impl Interest {
     }
 }
 
-/// As [`loses_interest`].
+/// A fault that the simulator injects to test its checker. Always false in other builds.
 fn skips_gaps() -> bool {
     fail::fail_point!("gap-skipped", |_| true);
     false
@@ -309,7 +309,7 @@ fn skips_gaps() -> bool {
 
 #[cfg(test)]
 impl Interest {
-    /// Nothing is watched, and something still to be unwatched.
+    /// Creates an interest with no watches and one pending unwatch.
     pub(crate) fn to_unwatch(shard: wire::ShardId) -> Self {
         let conversation =
             ConversationId { kind: wire::ConversationKind::Group, shard, unique: [7; 16] };

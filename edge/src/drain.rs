@@ -1,5 +1,5 @@
-//! An edge that goes away sends its clients elsewhere, one after the other, so that the others do
-//! not get all of them at once.
+//! Graceful shutdown. Clients get staggered reconnect times, so that the other edges are not
+//! flooded.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,19 +16,18 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
 use crate::shared::Shared;
 
-/// A session lives so much longer than its slot: a client may first open the new session and then
-/// leave this one.
+/// How long a session stays open after its reconnect time, so that the client can open the new
+/// session first.
 const GRACE: Duration = Duration::from_millis(500);
-/// And so much longer while a message of its client is not acknowledged.
+/// The additional time that a session gets while it has unacknowledged requests.
 const ACK_TIMEOUT: Duration = Duration::from_secs(2);
-/// How often it is looked at then.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
-/// What sessions are told at the end.
-const GOING_AWAY: Close = Close { code: close::GOING_AWAY, reason: "this edge goes away" };
+const GOING_AWAY: Close = Close { code: close::GOING_AWAY, reason: "this edge is shutting down" };
 
-/// Refuses whoever comes; tells every session its slot within `window`, and closes it after that.
-/// Returns when all have ended. Cancel safe: the edge stays as it is then, refusing.
+/// Rejects new clients, gives each session a reconnect time within `window`, and closes it after
+/// that time. Returns when all sessions have ended. Cancel safe: the edge keeps rejecting new
+/// clients.
 pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     shared.admission.set_draining(true);
     let mut sessions = shared.sessions.registry.all();
@@ -48,7 +47,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
         }
         session.outbox.close(GOING_AWAY);
     }
-    // Sessions whose upgrade was under way.
+    // Close the sessions whose upgrade was in progress.
     while shared.sessions.registry.len() > 0 {
         for session in shared.sessions.registry.all() {
             session.outbox.close(GOING_AWAY);
@@ -57,7 +56,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     }
 }
 
-/// Tells every session that the edge goes away now, and closes it.
+/// Sends every session a `goaway` and closes it immediately.
 pub(crate) fn close_all(shared: &Shared) {
     for session in shared.sessions.registry.all() {
         if session.outbox.closing().is_none() {

@@ -13,8 +13,8 @@ use wire::{ConversationId, ErrorCode, NodeId, RegionId, TenantId};
 
 use crate::options::Limits;
 
-/// The edges that clients may be sent to instead: region and URL, as far as known now. This edge
-/// may be among them.
+/// Returns the region and URL of each known edge that clients can be redirected to. The list may
+/// include this edge.
 pub type EdgeUrls = Arc<dyn Fn() -> Vec<(RegionId, String)> + Send + Sync>;
 
 pub(crate) struct Env {
@@ -33,16 +33,16 @@ pub(crate) struct Env {
 }
 
 impl Env {
-    /// Milliseconds on this edge's own clock, never 0.
+    /// Returns milliseconds on this edge's monotonic clock. The value is never 0.
     pub(crate) fn now_ms(&self) -> u64 {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX).saturating_add(1)
     }
 
-    /// Whether a conversation that a user has named can belong to their tenant. An id that
-    /// fails here is never asked of a home.
+    /// Checks that a conversation ID from a user can belong to their tenant. An ID that fails this
+    /// check never reaches a home.
     ///
     /// # Errors
-    /// `not_found`, as for everything that is not in the tenant.
+    /// `not_found`, like every other resource outside the tenant.
     pub(crate) fn check_conversation(
         &self,
         tenant: &TenantId,

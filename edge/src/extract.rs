@@ -1,5 +1,5 @@
-//! What requests are made of: a user, a conversation in the path, parameters, a JSON body. Each
-//! refuses with a problem.
+//! Request extractors for the user, path parameters, query parameters and JSON bodies. Each rejects
+//! with a problem document.
 
 pub(crate) mod authenticate;
 
@@ -23,15 +23,15 @@ use crate::problem::Refused;
 use crate::shared::{Origins, Shared};
 use authenticate::authenticate;
 
-/// Characters of a conversation's id after its prefix.
+/// The length of a conversation ID after its prefix.
 const ID_CHARS: usize = 37;
-/// Deepest nesting of a body.
+/// Maximum nesting depth of a JSON body.
 const DEPTH_MAX: usize = 32;
-/// A body over the limit is read so far and thrown away, so that the client, who is still writing,
-/// gets the answer and not a reset.
+/// An oversized body is read and discarded up to this size, so that a client that is still writing
+/// gets the response instead of a TCP reset.
 const DRAIN_BYTES: usize = 8 * 1024 * 1024;
 
-/// The user of an identity token, who asks without parameters.
+/// The authenticated user of a request without query parameters.
 pub(crate) struct User {
     pub(crate) actor: Actor,
     pub(crate) claims: auth::Claims,
@@ -54,7 +54,7 @@ impl User {
     }
 }
 
-/// The path's parameters, in order.
+/// The path parameters, in order.
 pub(crate) struct PathParams<const N: usize>(pub(crate) [String; N]);
 
 impl<const N: usize> FromRequestParts<Arc<Shared>> for PathParams<N> {
@@ -64,11 +64,11 @@ impl<const N: usize> FromRequestParts<Arc<Shared>> for PathParams<N> {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await.ok();
         path.and_then(|Path(texts)| texts.try_into().ok())
             .map(Self)
-            .ok_or_else(|| Refused::bad_request("a path that cannot be read"))
+            .ok_or_else(|| Refused::bad_request("invalid path parameter"))
     }
 }
 
-/// The path's only parameter.
+/// The only path parameter.
 pub(crate) struct PathParam(pub(crate) String);
 
 impl FromRequestParts<Arc<Shared>> for PathParam {
@@ -77,12 +77,12 @@ impl FromRequestParts<Arc<Shared>> for PathParam {
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
         let path = Path::<String>::from_request_parts(parts, shared).await;
         path.map(|Path(text)| Self(text))
-            .map_err(|_| Refused::bad_request("a path that cannot be read"))
+            .map_err(|_| Refused::bad_request("invalid path parameter"))
     }
 }
 
 impl PathParam {
-    /// The conversation that it names, if it can be one of the user's tenant.
+    /// Parses the parameter as a conversation ID of the user's tenant.
     pub(crate) fn conversation(
         &self,
         shared: &Shared,
@@ -92,7 +92,7 @@ impl PathParam {
     }
 }
 
-/// The conversation that a text names, if it can be one of the user's tenant.
+/// Parses a conversation ID and checks that it can belong to the user's tenant.
 pub(crate) fn conversation(
     shared: &Shared,
     user: &User,
@@ -108,49 +108,46 @@ pub(crate) fn conversation(
     Ok(conversation)
 }
 
-/// Whether a text has the form of a conversation's id, as the description of this interface has it.
-/// One that has and that nothing bears is not found; any other is a bad request.
+/// Returns whether `text` matches the OpenAPI pattern for conversation IDs. An invalid ID that
+/// matches yields `not_found`; any other yields `bad_request`.
 pub(crate) fn looks_like_an_id(text: &str) -> bool {
     let is_base32 = |c: u8| c.is_ascii_lowercase() || (b'2'..=b'7').contains(&c);
     text.strip_prefix("cnv_").is_some_and(|id| id.len() == ID_CHARS && id.bytes().all(is_base32))
 }
 
-/// The number of a message in a path.
+/// Parses a message's sequence number from a path.
 pub(crate) fn seq(text: &str) -> Result<u64, Refused> {
-    text.parse().map_err(|_| Refused::bad_request("the seq in the path is no number"))
+    text.parse().map_err(|_| Refused::bad_request("the seq in the path must be a number"))
 }
 
-/// The users that a body names.
 pub(crate) fn user_ids(list: &[String]) -> Result<Vec<UserId>, Refused> {
     list.iter().map(|user| user_id(user)).collect()
 }
 
-/// A user that a body names.
 pub(crate) fn user_id(text: &str) -> Result<UserId, Refused> {
     UserId::new(text).map_err(|error| Refused::bad_request(error.to_string()))
 }
 
-/// The parameters after the question mark. Unknown ones are refused by their type.
+/// The query parameters. `T` must deny unknown fields.
 pub(crate) struct Parameters<T>(T);
 
-/// No parameters.
+/// An empty query string.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct NoParams {}
 
 impl<T: DeserializeOwned> Parameters<T> {
-    /// Reads them.
     pub(crate) fn of(uri: &Uri) -> Result<T, Refused> {
         let read = Query::<T>::try_from_uri(uri);
         read.map(|Query(parameters)| parameters).map_err(|error| {
             let why = error.source().map(ToString::to_string).unwrap_or_default();
             let why = shortened(&why);
-            Refused::bad_request(format!("the parameters are not what is wanted: {why}"))
+            Refused::bad_request(format!("invalid query parameters: {why}"))
         })
     }
 }
 
-/// A user who asks with parameters; [`User`] alone takes none.
+/// The authenticated user and the query parameters of a request.
 pub(crate) struct UserWithParams<T> {
     pub(crate) user: User,
     pub(crate) parameters: T,
@@ -165,16 +162,16 @@ impl<T: DeserializeOwned> FromRequestParts<Arc<Shared>> for UserWithParams<T> {
     }
 }
 
-/// `limit`, within 1 and `max`.
+/// Validates a `limit` parameter against `1..=max`.
 pub(crate) fn limit(asked: Option<u16>, default: u16, max: u16) -> Result<u16, Refused> {
     let limit = asked.unwrap_or(default);
     if (1..=max).contains(&limit) {
         return Ok(limit);
     }
-    Err(Refused::bad_request(format!("limit is not within 1 and {max}")))
+    Err(Refused::bad_request(format!("limit must be between 1 and {max}")))
 }
 
-/// A JSON body. Unknown fields are refused by its type.
+/// A JSON body. `T` must deny unknown fields.
 pub(crate) struct Json<T>(pub(crate) T);
 
 impl<T: DeserializeOwned> FromRequest<Arc<Shared>> for Json<T> {
@@ -186,7 +183,7 @@ impl<T: DeserializeOwned> FromRequest<Arc<Shared>> for Json<T> {
 }
 
 impl<T> Json<T> {
-    /// The same with an empty body for `T::default()`.
+    /// Reads a JSON body, or returns `T::default()` if the body is empty.
     pub(crate) async fn or_default(request: Request, shared: &Arc<Shared>) -> Result<T, Refused>
     where
         T: DeserializeOwned + Default,
@@ -202,9 +199,9 @@ pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>,
     let mut progress = ReadProgress::begin();
     loop {
         let next = tokio::time::timeout_at(progress.deadline(min_rate), chunks.next()).await;
-        let next = next.map_err(|_| Refused::bad_request("the body came too slowly"))?;
+        let next = next.map_err(|_| Refused::bad_request("the request body timed out"))?;
         let Some(chunk) = next else { break };
-        let chunk = chunk.map_err(|_| Refused::bad_request("the body broke off"))?;
+        let chunk = chunk.map_err(|_| Refused::bad_request("the request body was truncated"))?;
         progress.note(chunk.len());
         len += chunk.len();
         if len <= limits::HTTP_BODY_BYTES {
@@ -214,7 +211,7 @@ pub(crate) async fn read(request: Request, min_rate: MinRate) -> Result<Vec<u8>,
         }
     }
     if len > limits::HTTP_BODY_BYTES {
-        let detail = format!("the body is over {} bytes", limits::HTTP_BODY_BYTES);
+        let detail = format!("the body exceeds {} bytes", limits::HTTP_BODY_BYTES);
         return Err(Refused::new(ErrorCode::TooLarge, detail));
     }
     Ok(body)
@@ -226,17 +223,17 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
     if is_deeper_than(text, DEPTH_MAX) {
         return Err(Refused::bad_request("the body is nested too deeply"));
     }
-    // A list would be taken for the fields of a type in their order.
+    // serde would accept an array as the fields of a struct in order.
     if !text.trim_start().starts_with('{') {
-        return Err(Refused::bad_request("the body is no JSON object"));
+        return Err(Refused::bad_request("the body must be a JSON object"));
     }
     serde_json::from_str(text).map_err(|error| {
         let why = shortened(&error.to_string());
-        Refused::bad_request(format!("the body is not what is wanted: {why}"))
+        Refused::bad_request(format!("invalid request body: {why}"))
     })
 }
 
-/// Whether pages of this origin may use the edge.
+/// Returns whether web pages from this origin may use the edge.
 pub(crate) fn allows_origin(origins: &Origins, origin: &HeaderValue) -> bool {
     origin.to_str().is_ok_and(|origin| origins(origin))
 }
@@ -248,7 +245,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_problem_does_not_repeat_all_that_was_sent() {
+    fn an_error_does_not_echo_a_long_input() {
         let long = "x".repeat(10_000);
         let body = parse::<CreateGroup>(format!(r#"{{"{long}":1}}"#).as_bytes()).err().unwrap();
         let uri = format!("/v1/inbox?{long}=1").parse().unwrap();

@@ -1,5 +1,5 @@
-//! What `tests/fuzz` reaches of this crate: the parsers of whatever a stranger sends. Nothing else
-//! is built with it.
+//! Entry points for `tests/fuzz`: the parsers of unauthenticated input. They are not part of normal
+//! builds.
 
 use std::net::IpAddr;
 use std::task::{Context, Poll, Waker};
@@ -18,49 +18,49 @@ use crate::problem::Refused;
 use crate::transport::websocket::handshake;
 use crate::transport::websocket::socket::{Incoming, Socket};
 
-/// The code and the words of a problem.
+/// The code and detail of a problem document.
 pub type Problem = (ErrorCode, String);
 
 fn problem(refused: Refused) -> Problem {
     (refused.code, refused.detail)
 }
 
-/// A JSON body.
+/// Parses a JSON body.
 ///
 /// # Errors
-/// The problem that answers it.
+/// The problem that the client would get.
 pub fn body<T: DeserializeOwned>(body: &[u8]) -> Result<T, Problem> {
     extract::parse(body).map_err(problem)
 }
 
-/// The parameters of a URL.
+/// Parses the query parameters of a URL.
 ///
 /// # Errors
-/// The problem that answers it.
+/// The problem that the client would get.
 pub fn parameters<T: DeserializeOwned>(uri: &Uri) -> Result<T, Problem> {
     Parameters::of(uri).map_err(problem)
 }
 
-/// The token that a request for a stream shows.
+/// Extracts the token of a stream request.
 #[must_use]
 pub fn token(headers: &HeaderMap) -> Option<&str> {
     extract::authenticate::token(headers, Endpoint::Stream)
 }
 
-/// How a request for a WebSocket is answered.
+/// Returns the status of the response to a WebSocket handshake.
 #[must_use]
 pub fn handshake(request: &Request<()>) -> StatusCode {
     handshake::accept(request).unwrap_or_else(|refused| *refused).status()
 }
 
-/// For whom a proxy speaks that tells by `X-Forwarded-For`.
+/// Extracts the client address from a proxy's `X-Forwarded-For` headers.
 #[must_use]
 pub fn forwarded_for(proxies: &Proxies, proxy: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
     proxies.forwarded_for(proxy, headers)
 }
 
-/// The client that a PROXY protocol header names, and the length of the header; none when it is
-/// garbled.
+/// Parses a PROXY protocol header. Returns the client address and the header's length, or `None` if
+/// the header is malformed.
 #[must_use]
 pub fn proxy_header(mut bytes: &[u8]) -> Option<(Option<IpAddr>, usize)> {
     let before = bytes.len();
@@ -69,24 +69,24 @@ pub fn proxy_header(mut bytes: &[u8]) -> Option<(Option<IpAddr>, usize)> {
 }
 
 const TICKET_SECRET: &str = "a secret that all fuzzers of tickets share";
-/// What both edges take for now.
+/// The current time at both edges.
 const TICKET_TIME_S: u64 = 1_800_000_000;
 
-/// A TLS session ticket with this inside.
+/// Encrypts a TLS session ticket.
 #[must_use]
 pub fn seal_ticket(session: &[u8]) -> Option<Vec<u8>> {
     Tickets::new(&[TICKET_SECRET])?.seal(session, TICKET_TIME_S)
 }
 
-/// What another edge of the region finds in a ticket.
+/// Decrypts a TLS session ticket as another edge of the region would.
 #[must_use]
 pub fn open_ticket(ticket: &[u8]) -> Option<Vec<u8>> {
     Tickets::new(&["another secret of the region, the next", TICKET_SECRET])?
         .open(ticket, TICKET_TIME_S)
 }
 
-/// Reads a WebSocket to its end: each text goes to `take`. Returns the code with which the edge
-/// closes it, if the client gave it a reason.
+/// Reads a WebSocket stream to its end and passes each text message to `take`. Returns the close
+/// code if the client violated the protocol.
 pub fn websocket(bytes: &[u8], mut take: impl FnMut(&str)) -> Option<u16> {
     let mut socket = Socket::new(tokio::io::join(bytes, tokio::io::sink()), Bytes::new());
     let mut cx = Context::from_waker(Waker::noop());
@@ -96,7 +96,7 @@ pub fn websocket(bytes: &[u8], mut take: impl FnMut(&str)) -> Option<u16> {
             Poll::Ready(Incoming::Heartbeat) => {}
             Poll::Ready(Incoming::Closed | Incoming::Disconnected) => return None,
             Poll::Ready(Incoming::Violation(close)) => return Some(close.code),
-            // Pongs wait: they go out, and it is read on.
+            // Pongs are pending. Flush them and continue reading.
             Poll::Pending => assert!(socket.poll_write(&mut cx, || None).is_ready()),
         }
     }

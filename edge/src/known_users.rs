@@ -1,6 +1,6 @@
-//! Who is known: at a tenant with `known_members_only`, only users who have shown a token once can be
-//! added to a conversation. A user is known once there is a stream of their own. It is founded when
-//! they first show a token, from the [session](crate::session) or the [inbox](crate::api).
+//! Implements the tenant setting `known_members_only`: only users who have authenticated at least
+//! once can be added to a conversation. A user is known once their own stream exists. It is created
+//! on their first [session](crate::session) or inbox request.
 
 use std::sync::Arc;
 
@@ -12,13 +12,12 @@ use crate::delivery::dispatcher::Dispatcher;
 use crate::problem::internal;
 use crate::route::Route;
 
-/// Users whose homes are asked at once.
 const CONCURRENT_LOOKUPS: usize = 64;
 
-/// Makes a user known who has shown a token, where that matters. It is done again without harm.
+/// Registers an authenticated user if the tenant requires it. Idempotent.
 ///
 /// # Errors
-/// What the home answers.
+/// The error from the user's home.
 pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> Result<(), Refusal> {
     let Some(own) = route.env.world.user_stream_id(&actor.tenant, &actor.user) else {
         return Ok(());
@@ -29,10 +28,10 @@ pub(crate) async fn register(route: &Arc<Route<Dispatcher>>, actor: &Actor) -> R
     route.command(own, actor.clone(), UserCommand::Register).await.map(|_| ())
 }
 
-/// Whether `actor` may add these users.
+/// Checks that `actor` may add these users.
 ///
 /// # Errors
-/// `not_found` for one who has never shown a token, or what their home answers.
+/// `not_found` if a user has never authenticated, or the error from that user's home.
 pub(crate) async fn check(
     route: &Arc<Route<Dispatcher>>,
     actor: &Actor,
@@ -57,11 +56,11 @@ async fn is_known(
     user: &UserId,
 ) -> Result<(), Refusal> {
     let Some(own) = route.env.world.user_stream_id(&actor.tenant, user) else { return Ok(()) };
-    // The edge asks for itself: a stream is read by its user only.
+    // Query on the edge's own behalf, because users can only read their own stream.
     match route.query(own, None, Query::View { members_after: None }).await? {
         Answer::View { view, .. } if view.head_ver > 0 => Ok(()),
         Answer::View { .. } => {
-            let message = format!("{user} has never connected, and cannot be added before that");
+            let message = format!("{user} has never connected and cannot be added yet");
             Err(Refusal::new(ErrorCode::NotFound, message))
         }
         _ => Err(internal()),

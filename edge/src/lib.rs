@@ -79,8 +79,8 @@ use topology::World;
 use wire::command::Actor;
 use wire::{TenantId, UserId};
 
-/// A running edge; cheap to clone. It runs on the tokio runtime that it was started on, until
-/// [`Edge::stop`].
+/// A handle to a running edge, cheap to clone. The edge runs on the tokio runtime that started it,
+/// until [`Edge::stop`].
 #[derive(Clone)]
 pub struct Edge {
     shared: Arc<Shared>,
@@ -88,44 +88,44 @@ pub struct Edge {
     local_addr: SocketAddr,
 }
 
-/// How an edge stands, for operators.
+/// A snapshot of an edge's state, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct EdgeStatus {
-    /// Sessions that are open.
+    /// The number of open sessions.
     pub sessions: usize,
-    /// Sessions that are being caught up from history.
+    /// The number of sessions that are being caught up from history.
     pub backfills: usize,
-    /// The edges of its region that live, with itself, as far as the region's soft state says; 0: it
-    /// says nothing.
+    /// The number of live edges in the region, including this one, or 0 if the region cache is
+    /// unavailable.
     pub edges: usize,
-    /// Whether it goes away.
+    /// Whether the edge is draining.
     pub draining: bool,
-    /// What it leaves undone, because it is late with its work.
+    /// The kinds of work that are being shed.
     pub shed: &'static [Work],
-    /// Its links to the owners of shards; those it has needed so far.
+    /// The links to shard owners that have been opened so far.
     pub links: Vec<LinkStatus>,
-    /// Tasks that have panicked since the start.
+    /// The names of the tasks that have panicked.
     pub panicked: Vec<&'static str>,
 }
 
 impl Edge {
-    /// Starts to accept clients.
+    /// Starts accepting clients.
     ///
     /// # Errors
-    /// When the listener is broken. Nothing runs then.
+    /// Fails if the listener's address cannot be read. No task has been started in that case.
     pub fn start(context: Site, options: EdgeOptions) -> io::Result<Self> {
         let local_addr = context.listener.local_addr()?;
         let (shared, listener) = start::start(context, options);
         Ok(Self { shared, listener, local_addr })
     }
 
-    /// Where clients come in.
+    /// Returns the address that clients connect to.
     #[must_use]
     pub fn local_addr(&self) -> SocketAddr {
         self.local_addr
     }
 
-    /// How it stands.
+    /// Returns a snapshot of the edge's state.
     #[must_use]
     pub fn status(&self) -> EdgeStatus {
         EdgeStatus {
@@ -139,37 +139,38 @@ impl Edge {
         }
     }
 
-    /// How many of its users are online, away, and not to be disturbed. Looks at every user.
+    /// Counts the users who are online, away and do-not-disturb. Takes time linear in the number of
+    /// users.
     #[must_use]
     pub fn presence_counts(&self) -> [u64; 3] {
         self.shared.presences.counts()
     }
 
-    /// Sends everyone elsewhere, spread over `window`, and refuses whoever comes: 503 `draining`.
-    /// Returns when the last session has ended. Cancel safe: it refuses from the first poll on.
+    /// Redirects all clients over `window`, and rejects new ones with 503 `draining`. Returns when
+    /// the last session has ended. Cancel safe: new clients are rejected from the first poll.
     pub async fn drain(&self, window: Duration) {
         drain::drain(&self.shared, window).await;
     }
 
-    /// Trusts other keys from the next token on: identity providers change theirs. Sessions whose
-    /// key or issuer is not among them are closed with 4001.
+    /// Replaces the trusted issuers and keys. Sessions whose key or issuer is no longer trusted are
+    /// closed with 4001.
     pub fn believe(&self, verifier: Arc<::auth::Verifier>) {
         self.shared.auth.issuers.replace(verifier);
     }
 
-    /// Counts what users ask by the limits of these tenants from now on. Where tenants live, the
-    /// world itself is told.
+    /// Applies the rate limits of the given tenants. Tenant placement is updated separately, on the
+    /// `World`.
     pub fn take_tenants(&self, world: &World) {
         self.shared.admission.rates.take_tenants(world);
     }
 
-    /// Proves its name with this from the next handshake on; what is open stays. An edge that was
-    /// started without TLS goes on without.
+    /// Replaces the TLS configuration for new handshakes. Open connections are unaffected. Has no
+    /// effect on an edge that was started without TLS.
     pub fn renew(&self, tls: Tls) {
         self.listener.renew_tls(tls);
     }
 
-    /// Ends the sessions of a tenant, or of one of its users: 4001. Returns how many there were.
+    /// Closes the sessions of a tenant, or of one of its users, with 4001. Returns their number.
     #[must_use]
     pub fn end_sessions(&self, tenant: &TenantId, user: Option<&UserId>) -> usize {
         let of =
@@ -180,14 +181,14 @@ impl Edge {
         ended.len()
     }
 
-    /// Takes clients again after [`Edge::drain`].
+    /// Accepts clients again after [`Edge::drain`].
     pub fn undrain(&self) {
         self.shared.admission.set_draining(false);
     }
 
-    /// Ends everything at once; sessions get a `goaway` and 1001, and whoever does not take them is
-    /// cut off. Waits until all tasks are gone, `deadline` and half a second at most. Drain first,
-    /// so that what is asked is answered.
+    /// Stops immediately. Sessions get a `goaway` and close code 1001, and are disconnected if they
+    /// do not read them. Waits for all tasks, for at most `deadline` plus half a second. Drain
+    /// first to let pending requests complete.
     pub async fn stop(&self, deadline: Duration) {
         drain::close_all(&self.shared);
         self.shared.env.tasks.begin_stop();

@@ -1,7 +1,7 @@
-//! Takes connections and speaks HTTP/1.1 or HTTP/2 on them until they become a session or end.
+//! Accepts connections and serves HTTP/1.1 or HTTP/2 on them until they are upgraded or closed.
 //!
-//! Not `axum::serve`: that has no deadlines and no bound on connections, so a few thousand silent
-//! ones would keep everybody out.
+//! `axum::serve` is not used because it has no deadlines and no connection limit, so a few thousand
+//! silent connections could lock out all clients.
 
 mod deadlines;
 mod http2;
@@ -33,11 +33,11 @@ use proxies::{Proxies, ProxiesTell};
 use service::RequestService;
 use tls::{HttpVersion, Tls, TlsTerminator};
 
-/// Head of a request, bytes: a token may have 8 KiB.
+/// Maximum size of a request head. A token alone may take 8 KiB.
 const HEAD_BYTES_MAX: usize = 24 * 1024;
-/// Pause when the process has no descriptors left.
+/// Delay after an accept error, such as running out of file descriptors.
 const ACCEPT_BACKOFF: Duration = Duration::from_millis(50);
-/// However busy the edge is, it accepts one connection in so long.
+/// Under load, at least one connection is accepted per interval on average.
 const ACCEPT_INTERVAL_MAX: Duration = Duration::from_micros(500);
 
 pub(crate) struct Listener {
@@ -73,17 +73,17 @@ pub(crate) fn into_stream(upgraded: Upgraded) -> Result<(CountedStream, Bytes), 
     Ok((parts.io.into_inner().into_inner(), parts.read_buf))
 }
 
-/// Accepts until the edge stops.
+/// Accepts connections until the edge stops.
 pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, router: Router) {
     let connections = Connections::new(listener.env.limits.http_connections);
     let mut overdue = 0;
     loop {
         let (stream, from) = match socket.accept().await {
             Ok(accepted) => accepted,
-            // One that was gone before we took it.
+            // The client disconnected before it was accepted.
             Err(error) if is_connection_error(&error) => continue,
             Err(error) => {
-                tracing::warn!(%error, "cannot accept");
+                tracing::warn!(%error, "failed to accept a connection");
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }
@@ -102,34 +102,33 @@ pub(crate) async fn accept(listener: Arc<Listener>, mut socket: net::Listener, r
     }
 }
 
-/// Lets sessions go first, so that a burst of connections does not stand before them in one piece.
-/// Returns how many connections may follow at once, to make up for the wait.
+/// Yields so that a burst of connections does not starve sessions. Returns how many connections to
+/// accept without yielding, to make up for the wait.
 async fn yield_to_sessions() -> u128 {
     let began = Instant::now();
     tokio::task::yield_now().await;
     began.elapsed().as_micros() / ACCEPT_INTERVAL_MAX.as_micros()
 }
 
-/// A connection that was accepted.
 struct Accepted {
     stream: net::Stream,
     from: IpAddr,
-    /// How it tells for whom it speaks, if it is a proxy's.
+    /// The forwarding method of the peer, if it is a trusted proxy.
     proxy: Option<ProxiesTell>,
     check: AddressCheck,
 }
 
-/// How a connection stands with its address. By default it counts for none.
+/// The result of the per-address limits. The default counts against no address.
 #[derive(Default)]
 struct AddressCheck {
     permit: AddressPermit,
     unauthenticated: Option<Unauthenticated>,
-    /// One stranger too many.
+    /// Whether the address has exceeded its limit on unauthenticated connections.
     is_rejected: bool,
 }
 
 impl AddressCheck {
-    /// None when the connection is to be closed at once.
+    /// Returns `None` if the connection must be closed without a response.
     fn of(listener: &Listener, address: IpAddr) -> Option<Self> {
         let Ok(permit) = listener.admission.addresses.connect(address) else {
             count_rejected("address");
@@ -148,7 +147,7 @@ impl AddressCheck {
     }
 }
 
-/// One connection, until it ends, becomes a session or gives way to another one.
+/// Serves a connection until it is closed, upgraded or evicted.
 async fn serve(
     listener: Arc<Listener>,
     router: Router,
@@ -194,8 +193,8 @@ async fn serve(
         .serve_connection(TokioIo::new(io), requests)
         .with_upgrades();
     tokio::select! {
-        // A client that breaks off, or sends what is no HTTP, has been answered by hyper where that
-        // was possible.
+        // If the client disconnected or sent invalid HTTP, hyper has already responded where
+        // possible.
         served = served => if let Err(error) = served {
             tracing::trace!(%error, "connection ended");
         },
@@ -203,7 +202,8 @@ async fn serve(
     }
 }
 
-/// What comes before HTTP: the word of a proxy, then TLS. None when that is not as it must be.
+/// Reads the PROXY protocol header and performs the TLS handshake, as configured. Returns `None` if
+/// either fails.
 async fn negotiate(
     listener: &Listener,
     accepted: Accepted,
@@ -231,7 +231,7 @@ fn count_rejected(reason: &'static str) {
     metrics::counter!("hearth_edge_connections_refused_total", "reason" => reason).increment(1);
 }
 
-/// Whether only that one connection failed, and not the listener or the process.
+/// Returns whether an accept error affects only one connection, not the listener or the process.
 fn is_connection_error(error: &io::Error) -> bool {
     use io::ErrorKind::{
         ConnectionAborted, ConnectionRefused, ConnectionReset, InvalidInput, NotConnected,

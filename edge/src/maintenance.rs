@@ -12,15 +12,15 @@ use crate::admission::shedding::monitor::LoadMonitor;
 use crate::client::registry::SHARDS;
 use crate::shared::Shared;
 
-/// A round through all parts takes a second; so many parts are done at once.
+/// The registry stripes handled per tick. A full pass takes one second.
 const SHARDS_PER_TICK: usize = 4;
 
-/// What only costs memory until it is forgotten is looked through so often.
+/// The eviction interval for long-lived state.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
 const TICK: Duration = Duration::from_millis(1_000 / (SHARDS / SHARDS_PER_TICK) as u64);
 
-/// Looks at the clock of every session once a second, a few at a time; and at the links.
+/// Runs until the edge stops.
 pub(crate) async fn run(shared: Arc<Shared>) {
     let mut every = tokio::time::interval(TICK);
     // A process may run several edges.

@@ -1,4 +1,4 @@
-//! What an edge is told at its start.
+//! The limits of an edge.
 
 use std::time::Duration;
 
@@ -120,7 +120,7 @@ impl Default for Limits {
 }
 
 impl Limits {
-    /// When a session ends whose token ends then; all in milliseconds since 1970.
+    /// Caps a token's expiry time at the maximum session lifetime. Times are in Unix milliseconds.
     pub(crate) fn session_ends_ms(&self, token_exp_ms: u64, now_ms: u64) -> u64 {
         let longest = u64::try_from(self.session.as_millis()).unwrap_or(u64::MAX);
         token_exp_ms.min(now_ms.saturating_add(longest))

@@ -1,10 +1,10 @@
-//! What waits to be written to one client. Delivery and the links push, the session's transport
-//! takes.
+//! The send queue of one session. Delivery and the links push frames, and the session's transport
+//! takes them.
 //!
-//! Answers to the client's own frames go first. They are bounded because the session is not read
-//! while many wait. Events wait in [lanes], bounded by count and bytes. A message that does not fit
-//! is refused, and whoever pushed it marks the session as behind in that conversation: no message
-//! is dropped here. All outboxes of an edge share their [memory].
+//! Responses to the client's own frames are sent first. They are bounded because the session is not
+//! read while too many are queued. Events wait in [lanes], bounded by count and bytes. A message
+//! that does not fit is rejected, and the caller marks the session as behind in that conversation,
+//! so no message is lost. All outboxes of an edge share one [memory] budget.
 
 pub(crate) mod encoded;
 pub(crate) mod frame;
@@ -25,76 +25,73 @@ pub(crate) use lanes::Bound;
 use lanes::{Lane, Lanes};
 use memory::Account;
 
-/// See the module.
 pub(crate) struct Outbox {
     state: Mutex<State>,
     account: Account,
-    /// The session's task.
+    /// Wakes the session's task.
     pump: AtomicWaker,
 }
 
 #[derive(Default)]
 struct State {
     answers: VecDeque<Encoded>,
-    /// The client is asked for a sign of life.
+    /// Whether a ping is due.
     ping: bool,
     events: Lanes,
-    /// While it holds, events stay queued.
+    /// Holds events back while the client may still sync.
     settling: Settling,
-    /// An event has left for the client.
+    /// Whether any event has been sent.
     has_begun: bool,
     closed: bool,
     close: Option<Close>,
-    /// Who waits for room, or for the end of settling.
+    /// The backfill task, while it waits for space or for settling to end.
     room: Option<Waker>,
 }
 
-/// An event on its way.
+/// A queued event.
 #[derive(Clone)]
 pub(crate) struct Queued {
-    /// Of which conversation, so that a `sync` can take back what it will send itself.
+    /// The event's conversation, so that a `sync` can withdraw the events that it will resend.
     pub(crate) conversation: Option<ConversationId>,
-    /// Of a message: its seq. 0 for other events.
+    /// The message's `seq`, or 0 for other events.
     pub(crate) seq: u64,
     pub(crate) frame: Encoded,
 }
 
-/// What a transport writes next.
+/// The next item for a transport to write.
 pub(crate) enum Outgoing {
-    /// A sign of life is wanted.
     Ping,
     Frame(Encoded),
 }
 
-/// The session is to end.
+/// A request to close the session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Close {
-    /// For programs.
+    /// The WebSocket close code.
     pub(crate) code: u16,
-    /// For people.
+    /// A human-readable reason.
     pub(crate) reason: &'static str,
 }
 
-/// What became of an event.
+/// The result of queueing an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Pushed {
-    /// It waits.
     Queued,
-    /// No room. The session must be told, and brought up by a backfill.
+    /// A message did not fit. The session must be notified and caught up by a backfill.
     Full,
-    /// No room for an event that may be lost.
+    /// A droppable event did not fit.
     Shed,
     /// The session has ended.
     Closed,
 }
 
 impl Outbox {
-    /// An empty one, whose events are counted there.
+    /// Creates an empty outbox that charges its events to `account`.
     pub(crate) fn new(account: Account) -> Self {
         Self { state: Mutex::default(), account, pump: AtomicWaker::new() }
     }
 
-    /// Changes the events that wait.
+    /// Modifies the queued events and updates the memory account.
     fn change<T>(&self, state: &mut State, change: impl FnOnce(&mut State) -> T) -> T {
         let before = state.events.load();
         let done = change(state);
@@ -102,7 +99,8 @@ impl Outbox {
         done
     }
 
-    /// What the outbox may hold now: one event, when the user has their share of the memory.
+    /// Returns the effective bound, which is a single event once the user has exhausted their
+    /// memory share.
     fn within(&self, bound: Bound) -> Bound {
         if bound.bytes == usize::MAX || self.account.has_room() {
             bound
@@ -116,7 +114,7 @@ impl Outbox {
         self.push_to(Lane::Messages, event, bound)
     }
 
-    /// Queues an event in its lane.
+    /// Queues an event in a lane.
     pub(crate) fn push_to(&self, lane: Lane, event: Queued, bound: Bound) -> Pushed {
         let mut state = self.lock();
         if state.closed {
@@ -135,12 +133,13 @@ impl Outbox {
         pushed
     }
 
-    /// Queues an event whatever waits: for the few that tell of the outbox itself.
+    /// Queues an event regardless of the bound. Only for rare control events, such as `behind` and
+    /// `sync.done`.
     pub(crate) fn push_always(&self, event: Queued) {
         self.push(event, Bound { events: usize::MAX, bytes: usize::MAX });
     }
 
-    /// Queues an answer to a frame of the client.
+    /// Queues a response to a client frame.
     pub(crate) fn answer(&self, frame: Encoded) {
         let mut state = self.lock();
         if !state.closed {
@@ -150,19 +149,20 @@ impl Outbox {
         }
     }
 
-    /// Asks the client for a sign of life.
+    /// Queues a ping.
     pub(crate) fn ping(&self) {
         self.lock().ping = true;
         self.pump.wake();
     }
 
-    /// Ends the session once what waits is written. The first reason counts.
+    /// Closes the session after the queued responses are written. Only the first reason is kept.
     pub(crate) fn close(&self, close: Close) {
         self.lock().close.get_or_insert(close);
         self.pump.wake();
     }
 
-    /// Ready when an event of any size has room, or the session has ended (false).
+    /// Ready with true when the outbox is at most half full, or with false when the session has
+    /// ended.
     pub(crate) fn poll_room(&self, cx: &mut Context<'_>, bound: Bound) -> Poll<bool> {
         let mut state = self.lock();
         if state.closed {
@@ -175,9 +175,11 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// Takes back what a `sync` after this place brings again, and before the first event has left
-    /// also the messages that the client has: its last session may have been ahead of this edge.
-    /// Later such a message stays, because it replaces one that was lost with a region.
+    /// Removes the queued events that a `sync` from `after` will resend.
+    ///
+    /// Before the first event is sent, this also removes messages that the client already has,
+    /// because its previous session may have been ahead of this edge. Later such a message is kept,
+    /// because it replaces one that was lost with a region.
     pub(crate) fn withdraw(&self, conversation: &ConversationId, after: SyncAfter) {
         let mut state = self.lock();
         let after = match after {
@@ -187,7 +189,7 @@ impl Outbox {
         self.change(&mut state, |state| state.events.withdraw(conversation, after));
     }
 
-    /// Changes what holds events back. When nothing does any more, they go.
+    /// Updates the settling state, and releases the events if nothing holds them back any more.
     pub(crate) fn settle(&self, change: impl FnOnce(&mut Settling)) {
         let mut state = self.lock();
         let held = state.settling.holds();
@@ -213,18 +215,18 @@ impl Outbox {
         Poll::Pending
     }
 
-    /// Registers the session's task for whatever is pushed from now on.
+    /// Registers the session's task to be woken by later pushes.
     pub(crate) fn register(&self, cx: &Context<'_>) {
         self.pump.register(cx.waker());
     }
 
-    /// Makes the session's task look around.
+    /// Wakes the session's task.
     pub(crate) fn wake(&self) {
         self.pump.wake();
     }
 
-    /// Takes what to write next: one frame, and further ones while they have at most `max` bytes
-    /// together.
+    /// Passes the next frames to `write`: at least one, and more while their total size is at most
+    /// `max` bytes.
     pub(crate) fn take(&self, bound: Bound, max: usize, mut write: impl FnMut(Outgoing)) {
         let mut state = self.lock();
         self.change(&mut state, |state| {
@@ -248,22 +250,23 @@ impl Outbox {
         }
     }
 
-    /// Whether presence was shed, once everything that waited is written: then it can be told again.
+    /// Returns true once if presence events were dropped and the queue has since drained, so that
+    /// they can be resent.
     pub(crate) fn take_lost_presence(&self) -> bool {
         self.lock().events.take_lost_presence()
     }
 
-    /// Answers that wait.
+    /// Returns the number of queued responses.
     pub(crate) fn answers(&self) -> usize {
         self.lock().answers.len()
     }
 
-    /// The order to end, if there is one.
+    /// Returns the pending close request, if any.
     pub(crate) fn closing(&self) -> Option<Close> {
         self.lock().close
     }
 
-    /// Nothing is accepted from now on, and what waited is gone.
+    /// Discards all queued frames and rejects further ones.
     pub(crate) fn end(&self) {
         let mut state = self.lock();
         let room = state.room.take();
@@ -276,7 +279,7 @@ impl Outbox {
         }
     }
 
-    /// Whether the session has ended.
+    /// Returns whether the session has ended.
     pub(crate) fn is_closed(&self) -> bool {
         self.lock().closed
     }
@@ -307,7 +310,7 @@ impl State {
         self.answers.front().map(Encoded::len).or_else(event)
     }
 
-    /// An idle session keeps nothing.
+    /// Frees empty queues, so that an idle session holds no memory.
     fn shrink(&mut self) {
         if self.answers.is_empty() {
             self.answers = VecDeque::new();
@@ -333,7 +336,7 @@ mod tests {
         Queued { conversation: Some(conversation(n)), seq, frame: Encoded::of(n, len) }
     }
 
-    /// The first bytes of what is written at once.
+    /// Returns the first byte of each frame in the next batch.
     fn take(outbox: &Outbox, max: usize) -> Vec<u8> {
         let mut taken = Vec::new();
         outbox.take(BOUND, max, |next| {
@@ -346,7 +349,7 @@ mod tests {
     }
 
     #[test]
-    fn a_full_outbox_refuses_and_keeps_what_it_has() {
+    fn a_full_outbox_rejects_new_events_and_keeps_the_queued_ones() {
         let outbox = Outbox::new(Account::alone(usize::MAX));
         for seq in 1..=4 {
             assert_eq!(outbox.push(event(1, seq, 10), BOUND), Pushed::Queued);
@@ -356,14 +359,14 @@ mod tests {
         assert_eq!(take(&outbox, 30).len(), 1);
         assert_eq!(outbox.push(event(1, 5, 1_000), BOUND), Pushed::Queued, "one event always fits");
         assert_eq!(outbox.push(event(1, 6, 1), BOUND), Pushed::Full);
-        assert_eq!(take(&outbox, 30).len(), 1, "and is written, whatever its size");
+        assert_eq!(take(&outbox, 30).len(), 1, "an oversized event is still written");
         outbox.end();
         assert_eq!(outbox.push(event(1, 7, 1), BOUND), Pushed::Closed);
         assert!(take(&outbox, 30).is_empty());
     }
 
     #[test]
-    fn when_the_memory_of_the_edge_is_used_up_an_outbox_takes_one_event() {
+    fn an_outbox_accepts_only_one_event_when_the_memory_budget_is_exhausted() {
         let outbox = Outbox::new(Account::alone(0));
         assert_eq!(outbox.push(event(1, 1, 50), BOUND), Pushed::Queued);
         assert_eq!(outbox.push(event(1, 2, 1), BOUND), Pushed::Full);
@@ -375,7 +378,7 @@ mod tests {
     }
 
     #[test]
-    fn answers_overtake_events_and_settling_holds_only_events() {
+    fn responses_overtake_events_and_settling_holds_only_events() {
         let outbox = Outbox::new(Account::alone(usize::MAX));
         outbox.settle(|settling| *settling = Settling::begin());
         outbox.push(event(1, 1, 3), BOUND);
@@ -388,7 +391,7 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_before_the_first_event_also_takes_back_what_its_client_has() {
+    fn a_sync_before_the_first_event_also_withdraws_messages_the_client_has() {
         let outbox = Outbox::new(Account::alone(usize::MAX));
         for queued in [event(1, 270, 1), event(1, 272, 1), event(1, 0, 1), event(2, 9, 1)] {
             outbox.push(queued, BOUND);
@@ -398,7 +401,7 @@ mod tests {
     }
 
     #[test]
-    fn a_later_sync_takes_back_only_the_later_messages_of_its_conversation() {
+    fn a_later_sync_withdraws_only_newer_messages_of_its_conversation() {
         let outbox = Outbox::new(Account::alone(usize::MAX));
         outbox.push(event(2, 8, 1), BOUND);
         assert_eq!(take(&outbox, 100), [2]);

@@ -1,12 +1,12 @@
-//! Who is there (DESIGN 3.5). An edge owns the presence of its sessions; it tells the presence hub
-//! of its region, and asks it about the users whom its sessions watch.
+//! Online status. An edge owns the presence of its sessions. It publishes that to its region's
+//! presence hub, and subscribes there to the users that its sessions watch.
 //!
 //! ```text
 //! session -> edge -> hub of its region -> hub of another region -> edge -> session
 //! ```
 //!
-//! The rules stand in `conversation::presence`; here are the streams, the clock and the sessions.
-//! What is lost with a stream or a node is said again on the next stream, so there is nothing to
+//! The rules are in `conversation::presence`; this module adds the streams, the clock and the
+//! sessions. The full state is resent on every new stream, so a lost stream or node needs no
 //! repair.
 
 mod hub;
@@ -36,10 +36,9 @@ use crate::outbox::Bound;
 use hub::HubService;
 use watchers::{LimitExceeded, Watchers};
 
-/// See the module.
 pub(crate) struct Presences {
     state: Mutex<State>,
-    /// There is something to tell the hub, or to ask it.
+    /// Notified when there is something to send to the hub.
     work: Arc<Notify>,
     hub: Arc<HubService>,
     started: Instant,
@@ -51,12 +50,12 @@ struct State {
     devices: Devices,
     watchers: Watchers,
     subscription: Subscription,
-    /// What the hub is still to be told.
+    /// Updates that have not been sent to the hub yet.
     unsent: VecDeque<Told>,
-    /// The hub has heard of everybody who is here.
+    /// Whether all local users have been sent on the current stream.
     has_sent_snapshot: bool,
     ended: EndedSessions,
-    /// By the number of the session.
+    /// Keyed by session number.
     resuming: HashMap<u64, resume::Resuming>,
 }
 
@@ -104,7 +103,7 @@ impl Presences {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Another edge, or this one, asks the hub that this edge may be.
+    /// Serves a stream from an edge, possibly this one, that uses this edge as its hub.
     pub(crate) async fn serve(&self, peer: NodeId, channel: Channel) {
         self.hub.clone().serve(peer, channel).await;
     }
@@ -114,7 +113,7 @@ impl Presences {
         self.lock().devices.counts()
     }
 
-    /// A session has begun.
+    /// Records that a session has started.
     pub(crate) fn begin(&self, session: &Session) {
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.lock();
@@ -125,7 +124,7 @@ impl Presences {
         self.work.notify_one();
     }
 
-    /// It is known what the user of a session lets others see, and whom they do not want to see.
+    /// Applies the privacy settings of a session's user, to how they are seen and to what they see.
     pub(crate) fn allow(&self, session: &Session) {
         let Some(privacy_settings) = session.privacy_settings() else { return };
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
@@ -137,14 +136,14 @@ impl Presences {
         state.watchers.refresh(session);
     }
 
-    /// A user has changed it, perhaps without a session anywhere.
+    /// Applies changed privacy settings of a user who may have no session.
     pub(crate) fn update_privacy(&self, actor: &Actor, privacy: Privacy) {
         let now_ms = self.now_ms();
         self.lock().devices.allow(&user_key(actor), Arc::new(privacy), now_ms);
         self.work.notify_one();
     }
 
-    /// A device says how it wants its user to be seen.
+    /// Sets the status that a device has chosen.
     pub(crate) fn set(&self, session: &Session, presence: Presence) {
         let now = (self.now_ms(), unix_ms());
         let mut state = self.lock();
@@ -155,23 +154,23 @@ impl Presences {
         self.work.notify_one();
     }
 
-    /// A client asks for these users.
+    /// Subscribes a session to the presence of users.
     ///
     /// # Errors
-    /// When it would watch too many: nothing has changed then.
+    /// Fails without any change if the session would watch too many users.
     pub(crate) fn watch(&self, session: &Arc<Session>, users: Vec<UserId>) -> Result<(), Refusal> {
         let now_ms = self.now_ms();
         let mut state = self.lock();
         let new_users = state.watchers.watch(session, users, now_ms).map_err(|LimitExceeded| {
             let most = wire::limits::PRESENCE_WATCHES;
-            Refusal::new(ErrorCode::TooLarge, format!("a session watches at most {most} users"))
+            Refusal::new(ErrorCode::TooLarge, format!("a session can watch at most {most} users"))
         })?;
         new_users.into_iter().for_each(|user| state.subscription.watch(user));
         self.work.notify_one();
         Ok(())
     }
 
-    /// A session has a direct conversation with this user.
+    /// Subscribes a session to the other member of a direct conversation.
     pub(crate) fn add_direct_peer(&self, session: &Arc<Session>, user: UserId) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
@@ -184,7 +183,7 @@ impl Presences {
         }
     }
 
-    /// The inverse of [`Presences::watch`].
+    /// Cancels subscriptions made by [`Presences::watch`].
     pub(crate) fn unwatch(&self, session: &Session, users: &[UserId]) {
         let mut state = self.lock();
         if let Some(resuming) = state.resuming.get_mut(&session.number) {
@@ -199,7 +198,7 @@ impl Presences {
         self.work.notify_one();
     }
 
-    /// A session has ended.
+    /// Records that a session has ended.
     pub(crate) fn end(&self, session: &Session) {
         let now = (self.now_ms(), unix_ms());
         let mut state = self.lock();
@@ -216,7 +215,7 @@ impl Presences {
         self.work.notify_one();
     }
 
-    /// About once a second.
+    /// Handles timeouts. Called about once a second.
     pub(crate) fn tick(&self) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
@@ -224,13 +223,13 @@ impl Presences {
         state.ended.expire(now_ms);
     }
 
-    /// A session was too slow for some changes, and has room again.
+    /// Resends all watched presence to a session that has dropped updates.
     pub(crate) fn repeat(&self, session: &Session) {
         self.lock().watchers.repeat(session);
     }
 }
 
-/// Asks and tells the hub of this edge's own region.
+/// The client of this region's hub.
 impl link::HubClient for Presences {
     fn begin_stream(&self) {
         let mut state = self.lock();

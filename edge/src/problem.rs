@@ -7,7 +7,7 @@ use wire::ErrorCode;
 use wire::client::http::Problem;
 use wire::command::Refusal;
 
-/// A request that was refused.
+/// A rejected request.
 #[derive(Debug)]
 pub(crate) struct Refused {
     pub(crate) code: ErrorCode,
@@ -28,7 +28,7 @@ impl Refused {
         Self::new(ErrorCode::BadRequest, detail)
     }
 
-    /// With another status than the code's own.
+    /// Overrides the error code's default HTTP status.
     pub(crate) fn status(self, status: StatusCode) -> Self {
         Self { status, ..self }
     }
@@ -82,7 +82,7 @@ impl IntoResponse for Refused {
     }
 }
 
-/// What a client is told of a defect on our side.
+/// Returns the error for an unexpected response from another node.
 pub(crate) fn internal() -> Refusal {
-    Refusal::new(ErrorCode::Internal, "the home gave an answer that does not fit the question")
+    Refusal::new(ErrorCode::Internal, "unexpected response from the conversation's home")
 }

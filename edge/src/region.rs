@@ -1,9 +1,8 @@
-//! What the edges of this region tell each other, through its [soft state](regional): which sessions
-//! are open, which edges live, how much users have asked. From the [gate](crate::gate) and the
-//! [session](crate::session); to the other edges, a second later.
+//! The state that the edges of a region share through the [region cache](region_cache): open
+//! sessions, live edges and rate-limit usage. Updates reach the other edges within about a second.
 //!
-//! The edge does not depend on any of it. While the state does not answer, each edge counts for
-//! itself, and afterwards it tells again what is missing.
+//! The edge works without the cache. While it is unavailable, each edge enforces the limits
+//! locally, and republishes its state afterwards.
 
 mod sync;
 
@@ -22,30 +21,30 @@ use crate::client::registry::Registry;
 use crate::env::Env;
 pub(crate) use sync::run;
 
-/// Sessions that wait to be told of. Full: one that was opened is told of with its neighbours within
-/// half a minute; one that has ended is forgotten by itself.
+/// Maximum number of unpublished session starts, and of ends. A dropped start is published by the
+/// periodic refresh within about half a minute; a session whose end is dropped expires from the
+/// cache.
 const UNPUBLISHED_MAX: usize = 16_384;
 
-/// See the module.
 pub(crate) struct Region {
-    /// This edge, since its start.
+    /// Identifies this run of this edge.
     run: EdgeRun,
     env: Arc<Env>,
     admission: Arc<Admission>,
     sessions: Arc<Registry>,
-    /// Those whose tenants it may serve.
+    /// The zones that this edge may serve.
     zones: BTreeMap<ZoneId, Zone>,
     unpublished: Mutex<Unpublished>,
 }
 
-/// What is known of a zone here.
+/// The regional state of one zone.
 struct Zone {
     state: Arc<dyn SoftState>,
-    /// The edges that live, as told with the last beat.
+    /// The live edges as of the last heartbeat.
     live_edges: Mutex<Arc<BTreeSet<EdgeRun>>>,
 }
 
-/// Sessions that the others have not been told of.
+/// Session starts and ends that have not been written to the cache.
 #[derive(Default)]
 struct Unpublished {
     opened: Vec<SessionEntry>,
@@ -83,22 +82,22 @@ impl Region {
         self.zones.get(&self.env.world.tenancy(tenant)?.zone)
     }
 
-    /// The soft state for a tenant's users.
+    /// Returns the region cache for a tenant's zone.
     pub(crate) fn state(&self, tenant: &TenantId) -> Option<Arc<dyn SoftState>> {
         self.zone(tenant).map(|zone| zone.state.clone())
     }
 
-    /// How many edges live, with this one. 0: nobody says.
+    /// Returns the number of live edges, including this one, or 0 if the cache is unavailable.
     pub(crate) fn edges(&self) -> usize {
         self.zones.values().map(|zone| zone.live_edges().len()).max().unwrap_or(0)
     }
 
-    /// Whether this is the session's own edge.
+    /// Returns whether a session is at this edge.
     pub(crate) fn is_here(&self, session: &SessionEntry) -> bool {
         session.run == self.run
     }
 
-    /// How the others know a session. Its device may have no name.
+    /// Builds a session's cache entry. A generated device ID is omitted.
     fn entry(
         &self,
         actor: &Actor,
@@ -116,8 +115,8 @@ impl Region {
         }
     }
 
-    /// Whether the user may open one more session, with those at other edges counted. When nobody
-    /// can say, they may.
+    /// Registers a session if its user is below the limit of `max` across all edges. Admits the
+    /// session if the cache is unavailable.
     pub(crate) async fn admit(
         self: &Arc<Self>,
         actor: &Actor,
@@ -128,16 +127,16 @@ impl Region {
         let Some(zone) = self.zone(&actor.tenant) else { return Some(Registration(None)) };
         let live_edges = zone.live_edges().clone();
         if live_edges.len() < 2 {
-            // The edge itself has counted all that there are.
+            // There is no other edge, so the local count is complete.
             return Some(Registration(None));
         }
-        // Before the question: whoever stops waiting leaves nothing behind.
+        // Create the guard before the call, so that cancellation also removes the entry.
         let registration = Registration(Some((self.clone(), session.clone())));
         let is_admitted = zone.state.admit(&session, max, &live_edges).await.unwrap_or(true);
         is_admitted.then_some(registration)
     }
 
-    /// A session has begun.
+    /// Queues the start of a session for publication.
     pub(crate) fn note_opened(&self, session: &Session) {
         let mut unpublished = self.unpublished();
         if unpublished.opened.len() < UNPUBLISHED_MAX {
@@ -145,7 +144,7 @@ impl Region {
         }
     }
 
-    /// A session has ended.
+    /// Queues the end of a session for publication.
     pub(crate) fn note_ended(&self, session: &Session) {
         self.note_gone(self.entry_of(session));
     }
@@ -166,11 +165,11 @@ impl Region {
     }
 }
 
-/// The others count a session that is about to begin. Dropped, they are told that it does not.
+/// The regional registration of a session that has not begun yet. Dropping it removes the entry.
 pub(crate) struct Registration(Option<(Arc<Region>, SessionEntry)>);
 
 impl Registration {
-    /// It has begun.
+    /// Keeps the entry, because the session has begun.
     pub(crate) fn keep(mut self) {
         self.0 = None;
     }

@@ -1,13 +1,11 @@
-//! Where a conversation lives, and the way there. From sessions and from HTTP; over the mesh to the
-//! core that owns the shard.
+//! Routes requests over the mesh to the core that owns a conversation's shard.
 //!
-//! Nobody is asked for the owner: it follows from the world and from who is alive. One link per
-//! shard is opened when it is first needed; it keeps what is not answered and sends it again, in
-//! order and unchanged, to whoever owns the shard next.
+//! The owner is computed from the topology and the live nodes, without a lookup. The link to a
+//! shard is opened on first use. It keeps unanswered requests and resends them, unchanged and in
+//! order, to the next owner.
 //!
-//! A conversation that has moved is remembered with its new [home](homes); everything of it,
-//! requests and interest, goes over to the link of that shard at once, so that nothing passes
-//! anything else.
+//! When a conversation moves, its new [home](homes) is cached. Its requests and watches are
+//! transferred to the new shard's link atomically, which preserves their order.
 
 pub(crate) mod feed;
 mod feed_relay;
@@ -36,23 +34,22 @@ use feed::{Feed, Watches as _};
 use homes::Homes;
 use link::Link;
 
-/// Pause before a link whose task has panicked runs again.
+/// Delay before a link's task is restarted after a panic.
 const LINK_RESTART_BACKOFF: Duration = Duration::from_millis(100);
 
-/// A request.
 #[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub(crate) enum OwnerRequest {
-    /// A command of a user.
+    /// A user's command.
     Command(Actor, UserCommand),
-    /// A question of a user, or of the edge itself.
+    /// A query on behalf of a user, or of the edge itself.
     Query(Option<Actor>, Query),
 }
 
-/// Takes the answer. It is called once, without any lock held, and must not block.
+/// The callback for a response. It is called once, without any lock held, and must not block.
 pub(crate) type Reply = Box<dyn FnOnce(Result<Answer, Refusal>) + Send>;
 
 impl OwnerRequest {
-    /// In whose name; none: the edge's own.
+    /// Returns the user, or `None` for the edge's own requests.
     fn actor(&self) -> Option<&Actor> {
         match self {
             Self::Command(actor, _) => Some(actor),
@@ -70,7 +67,6 @@ impl OwnerRequest {
     }
 }
 
-/// See the module.
 pub(crate) struct Route<F: Feed> {
     pub(crate) env: Arc<Env>,
     /// Weak, because the feed owns the route.
@@ -79,21 +75,21 @@ pub(crate) struct Route<F: Feed> {
     links: Mutex<HashMap<ShardId, Arc<Link<F>>>>,
     placement: watch::Receiver<Arc<OwnerView>>,
     pub(crate) homes: Arc<Homes>,
-    /// Held, shared, by who works on a conversation where it is; alone, by who takes it to another
+    /// Read-locked to use a conversation's link; write-locked to move the conversation to another
     /// link.
     move_lock: RwLock<()>,
 }
 
-/// State of a link, for operators.
+/// The state of a link, for operators.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LinkStatus {
-    /// To which shard.
+    /// The shard that the link serves.
     pub shard: ShardId,
-    /// The core at its other end; none while there is none.
+    /// The connected core, if any.
     pub owner: Option<NodeId>,
-    /// Requests without an answer.
+    /// The number of requests that await a response.
     pub pending: usize,
-    /// Conversations watched.
+    /// The number of watched conversations.
     pub watched: usize,
 }
 
@@ -128,7 +124,7 @@ impl<F: Feed> Route<F> {
         self.links.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Works on the interest among which a conversation is. Not to be called by `work`.
+    /// Runs `work` on the watches of a conversation's shard, under its lock. Not reentrant.
     pub(crate) fn interest<T>(
         self: &Arc<Self>,
         conversation: &ConversationId,
@@ -138,8 +134,8 @@ impl<F: Feed> Route<F> {
         self.link(&self.homes.shard_of(conversation)).interest(work)
     }
 
-    /// The owner of a shard says that a conversation is in another. `rid`: what it says so to;
-    /// none: a watch has ended.
+    /// Handles an owner's notice that a conversation has moved. `rid` is the redirected request, or
+    /// `None` if an established watch has ended.
     fn moved(
         self: &Arc<Self>,
         at: &Link<F>,
@@ -150,8 +146,8 @@ impl<F: Feed> Route<F> {
         if self.follow_move(conversation, home) {
             return;
         }
-        // Told before, and then nothing of it is left there; or by an owner who knows less than
-        // this edge.
+        // Either the move was already known and nothing remains on this link, or the owner's
+        // information is older than this edge's.
         match rid {
             Some(rid) if rid % 2 == 0 => at.answered(rid, Err(unavailable())),
             Some(rid) => at.interest(|interest| interest.postpone(rid)),
@@ -159,7 +155,8 @@ impl<F: Feed> Route<F> {
         }
     }
 
-    /// Takes all of a conversation to the link of its new home, if that is news.
+    /// Transfers a conversation to the link of its new home. Returns false if `home` is not newer
+    /// than the known one.
     fn follow_move(self: &Arc<Self>, conversation: ConversationId, home: Home) -> bool {
         let guard = self.move_lock.write().unwrap_or_else(PoisonError::into_inner);
         let old = self.link(&self.homes.shard_of(&conversation));
@@ -187,8 +184,7 @@ impl<F: Feed> Route<F> {
         true
     }
 
-    /// Sends a request on its way; what it comes to goes to `to`, which is called also when there
-    /// is no room.
+    /// Queues a request. `to` receives the response, or `overloaded` if the queue is full.
     pub(crate) fn submit(
         self: &Arc<Self>,
         conversation: ConversationId,
@@ -211,7 +207,7 @@ impl<F: Feed> Route<F> {
         }
     }
 
-    /// Passes a signal on with what else goes to the owner. It opens no stream by itself.
+    /// Queues a signal for the owner. A signal alone does not open a stream.
     pub(crate) fn signal(
         self: &Arc<Self>,
         actor: Actor,
@@ -224,7 +220,7 @@ impl<F: Feed> Route<F> {
         link.wake();
     }
 
-    /// As [`Route::signal`], of what a session has read or got.
+    /// Like [`Route::signal`], for a receipt of the session with the given number.
     pub(crate) fn receipt(
         self: &Arc<Self>,
         (session, actor): (u64, &Actor),
@@ -237,8 +233,8 @@ impl<F: Feed> Route<F> {
         link.wake();
     }
 
-    /// A command, and its answer. Not cancel safe: a command that was sent may be done whatever
-    /// happens to the caller.
+    /// Sends a command and waits for the response. Not cancel safe: the command may be executed
+    /// even if the future is dropped.
     pub(crate) async fn command(
         self: &Arc<Self>,
         conversation: ConversationId,
@@ -264,14 +260,15 @@ impl<F: Feed> Route<F> {
         request: OwnerRequest,
     ) -> Result<Answer, Refusal> {
         let (sender, receiver) = oneshot::channel();
-        // Perhaps nobody waits any more.
+        // The caller may have been cancelled.
         self.submit(conversation, request, Box::new(|result| drop(sender.send(result))));
         receiver.await.unwrap_or_else(|_| {
             Err(Refusal::new(ErrorCode::HomeUnavailable, "this edge is stopping"))
         })
     }
 
-    /// Once a second: what was given up, and what is tried again.
+    /// Expires idle watches, retries failed ones, and trims the cache of homes. Called once a
+    /// second.
     pub(crate) fn tick(self: &Arc<Self>, linger: std::time::Duration) {
         let now = Instant::now();
         let links: Vec<_> = self.links().values().cloned().collect();
@@ -286,12 +283,12 @@ impl<F: Feed> Route<F> {
         }
     }
 
-    /// How many links there are.
+    /// Returns the number of links.
     pub(crate) fn len(&self) -> usize {
         self.links().len()
     }
 
-    /// All links.
+    /// Returns the state of all links, sorted by shard.
     pub(crate) fn status(&self) -> Vec<LinkStatus> {
         let mut status: Vec<_> = self.links().values().map(|link| link.status()).collect();
         status.sort_by_key(|status| status.shard);
@@ -299,24 +296,23 @@ impl<F: Feed> Route<F> {
     }
 }
 
-/// Runs a link for ever. A panic of its task is reported; what waits there is served by the next
-/// one.
+/// Runs a link's task and restarts it after a panic. Queued requests survive the restart.
 async fn keep_running<F: Feed>(route: Arc<Route<F>>, link: Arc<Link<F>>) {
     loop {
         let (mesh, placement) = (route.env.mesh.clone(), route.placement.clone());
         let run = link::run(route.clone(), link.clone(), mesh, placement);
-        // Cut off only by the runtime's own end: the task does not end by itself.
+        // The task ends only on a panic or at shutdown.
         let _ = route.env.tasks.spawn_until_stop("link", run).await;
         tokio::time::sleep(LINK_RESTART_BACKOFF).await;
-        tracing::warn!("the task of a link to a shard owner ended, starting it again");
+        tracing::warn!("the task of a shard link ended, restarting it");
     }
 }
 
-/// For requests whose home did not answer in time.
+/// Returns the error for a request that timed out waiting for its home.
 pub(crate) fn unavailable() -> Refusal {
     let refusal = Refusal::new(
         ErrorCode::HomeUnavailable,
-        "the home of the conversation does not answer; try again",
+        "the conversation's home is not responding; retry later",
     );
     Refusal { retry_after_ms: Some(1_000), ..refusal }
 }
@@ -325,7 +321,7 @@ fn overloaded() -> Refusal {
     metrics::counter!("hearth_edge_overloaded_total").increment(1);
     let refusal = Refusal::new(
         ErrorCode::Overloaded,
-        "too many requests wait for the home of this conversation",
+        "too many requests are waiting for this conversation's home",
     );
     Refusal { retry_after_ms: Some(500), ..refusal }
 }

@@ -1,11 +1,11 @@
-//! One client connection, from its upgrade to its close. From the [gate](crate::gate); to the
-//! [route](crate::route) with what the client asks, and from the [delivery](crate::delivery) with
-//! what it gets.
+//! The lifecycle of a client session and the handling of its frames, independent of the transport.
+//! Requests go to the [route](crate::route), and events come from [delivery](crate::delivery).
 //!
-//! A session is one task. It is small while idle: a parser, a 512-byte buffer, a handle; what a
-//! start, a catch-up or a close needs is allocated for that time only. It never waits for a home:
-//! answers come back through its outbox. It must never drop a message: what the outbox cannot take
-//! becomes a mark from which the [backfill](crate::backfill) goes on.
+//! A WebSocket session is one task that is small while idle: a parser, a 512-byte buffer and a
+//! handle. Memory for starting, catching up and closing is allocated only for the duration. A
+//! session never blocks on a home, because responses arrive through its outbox. It never drops a
+//! message either: after an outbox overflow, the [backfill](crate::backfill) continues from the
+//! last queued position.
 
 pub(crate) mod peers;
 pub(crate) mod requests;

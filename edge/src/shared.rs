@@ -12,7 +12,7 @@ use crate::region::Region;
 use crate::route::Route;
 use crate::session::Sessions;
 
-/// Whether web pages of an origin (`https://host:port`) may use this edge.
+/// Returns whether web pages from an origin (`https://host:port`) may use this edge.
 pub type Origins = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 pub(crate) struct Shared {

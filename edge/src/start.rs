@@ -28,42 +28,42 @@ use crate::session::{Sessions, peers};
 use crate::shared::{Origins, Shared};
 use crate::{api, maintenance, transport};
 
-/// Where an edge stands: what [`crate::Edge::start`] finds.
+/// The node-level resources that [`crate::Edge::start`] needs.
 pub struct Site {
-    /// Who this edge is.
+    /// The ID of this edge.
     pub node: NodeId,
-    /// The world that it serves.
+    /// The regions, zones and tenants.
     pub world: Arc<World>,
-    /// Its place in the mesh.
+    /// This node's handle to the mesh.
     pub mesh: Mesh,
-    /// Where clients come in.
+    /// The socket that clients connect to.
     pub listener: net::Listener,
-    /// Where it sends clients that it may not serve, or no longer.
+    /// The edges that clients are redirected to when this one drains or may not serve them.
     pub edges: EdgeUrls,
 }
 
-/// What is decided about an edge.
+/// The configuration of an edge.
 pub struct EdgeOptions {
-    /// By what it proves its name to them; without it they come without TLS.
+    /// The TLS configuration, or `None` for plain HTTP.
     pub tls: Option<Tls>,
-    /// The proxies that may come in a client's place.
+    /// The trusted proxies.
     pub proxies: Proxies,
-    /// How clients reach it: `http://host:port` or `https://host`, without a slash at the end.
+    /// The URL that clients use: `http://host:port` or `https://host`, without a trailing slash.
     pub public_url: String,
-    /// Whom it believes.
+    /// Verifies client tokens.
     pub verifier: Arc<auth::Verifier>,
-    /// How it reaches identity providers; none: it knows only the keys that it was given.
+    /// Fetches keys from identity providers. Without it, only the configured keys are trusted.
     pub fetch: Option<Fetch>,
-    /// The chat page that it serves at `/`.
+    /// The web client, served at `/`.
     pub web: static_files::Bundle,
-    /// The web pages that may use it.
+    /// The origins that CORS and WebSocket upgrades allow.
     pub origins: Origins,
-    /// The development key of a local mesh: with it, whoever is on this machine gets a token for
-    /// any user.
+    /// The development key of a local mesh. If set, loopback clients can get a token for any user.
     pub dev_login: Option<auth::DevIssuer>,
-    /// What it shares with the other edges of its region, and can do without.
+    /// The cache shared with the region's other edges. The edge keeps working while it is
+    /// unavailable.
     pub regional: Regional,
-    /// Its bounds.
+    /// The resource limits and timeouts.
     pub limits: Limits,
 }
 

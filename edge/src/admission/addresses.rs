@@ -1,8 +1,8 @@
-//! What comes from one address: an IPv4 address, or the /64 of an IPv6 address, which is what one
-//! customer gets. It may have so many connections at once, and send so many strangers in a minute.
+//! Per-address limits on concurrent connections and on unauthenticated connections per minute. An
+//! address is an IPv4 address or an IPv6 /64, the usual allocation for one customer.
 //!
-//! A connection is a stranger's until it has shown a good token. Then it counts as none: thousands
-//! of users may come back at once from behind one address.
+//! A connection stops counting as unauthenticated once it presents a valid token, because thousands
+//! of users may reconnect at once from behind one address.
 
 use std::net::IpAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -14,41 +14,43 @@ use tokio::time::Instant;
 use crate::admission::rates::{DirectLimiter, per_second};
 use crate::options::Limits;
 
-/// How long a stranger counts at least.
+/// The minimum time for which an unauthenticated connection is counted.
 const MINUTE: Duration = Duration::from_secs(60);
-/// Strangers who have left and are remembered for the rest of their minute. More are forgotten.
+/// Maximum number of closed unauthenticated connections that are counted for the rest of their
+/// minute. Further ones are released immediately.
 const DISCONNECTED_MAX: usize = 100_000;
 
-/// Strangers that are one too many and are told so, in a second. More are closed.
+/// Maximum rate of error responses to connections over the limit. The rest are closed without a
+/// response.
 const RESPONSES_PER_SECOND: u16 = 10;
 
-/// See the module.
 pub(crate) struct AddressLimiter {
     connections_max: u32,
     unauthenticated_max: u32,
     count_loopback: bool,
     connections: KeyedSemaphore<IpAddr>,
     unauthenticated: KeyedSemaphore<IpAddr>,
-    /// Those who have left, with the end of their minute.
+    /// The permits of closed unauthenticated connections, with their expiry times.
     disconnected: Mutex<Vec<(Instant, Permit<IpAddr>)>>,
     responses: DirectLimiter,
 }
 
-/// A connection of an address, as long as it is held. None when it does not count.
+/// Counts a connection against its address until dropped. `None` if the address is exempt.
 pub(crate) type AddressPermit = Option<Permit<IpAddr>>;
 
-/// Somebody who has not shown a good token. Dropped, they still count for the rest of their minute.
+/// A connection that has not presented a valid token. If dropped, it is counted for the rest of its
+/// minute.
 pub(crate) struct Unauthenticated {
     addresses: Arc<AddressLimiter>,
     until: Instant,
     permit: AddressPermit,
 }
 
-/// The address has all that it may have.
+/// The address has reached its limit.
 #[derive(Debug)]
 pub(crate) struct LimitExceeded;
 
-/// What counts as one address.
+/// Returns the prefix under which an address is counted.
 pub(crate) fn prefix_of(address: IpAddr) -> IpAddr {
     match address.to_canonical() {
         IpAddr::V4(address) => IpAddr::V4(address),
@@ -73,12 +75,12 @@ impl AddressLimiter {
         })
     }
 
-    /// Counts one more connection.
+    /// Counts a new connection.
     pub(crate) fn connect(&self, address: IpAddr) -> Result<AddressPermit, LimitExceeded> {
         self.acquire(&self.connections, address, self.connections_max)
     }
 
-    /// Counts one more stranger.
+    /// Counts a new unauthenticated connection.
     pub(crate) fn track_unauthenticated(
         self: &Arc<Self>,
         address: IpAddr,
@@ -87,7 +89,8 @@ impl AddressLimiter {
         Ok(Unauthenticated { addresses: self.clone(), until: Instant::now() + MINUTE, permit })
     }
 
-    /// Whether one too many is told so: an answer costs more than a close.
+    /// Returns whether a rejected connection may get an error response, which costs more than
+    /// closing it.
     pub(crate) fn may_respond(&self) -> bool {
         self.responses.check().is_ok()
     }
@@ -104,7 +107,7 @@ impl AddressLimiter {
         semaphore.try_acquire(prefix_of(address), max).map(Some).ok_or(LimitExceeded)
     }
 
-    /// Forgets the strangers whose minute is over.
+    /// Releases the permits of closed unauthenticated connections whose minute has ended.
     pub(crate) fn evict_expired(&self) {
         let now = Instant::now();
         let mut disconnected = self.disconnected();
@@ -120,7 +123,7 @@ impl AddressLimiter {
 }
 
 impl Unauthenticated {
-    /// They are none: they have shown a good token.
+    /// Releases the permit immediately.
     pub(crate) fn mark_authenticated(mut self) {
         self.permit = None;
     }
@@ -154,7 +157,7 @@ mod tests {
     }
 
     #[test]
-    fn an_address_or_a_64_has_so_many_connections_and_gets_them_back() {
+    fn connections_are_limited_per_ipv4_address_or_ipv6_prefix() {
         let addresses = two_each(true);
         for [one, other, third] in [
             ["192.0.2.1", "::ffff:192.0.2.1", "192.0.2.1"],
@@ -170,7 +173,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_stranger_counts_for_a_minute_and_one_with_a_good_token_does_not() {
+    async fn only_unauthenticated_connections_count_for_a_minute() {
         let (addresses, from) = (two_each(true), address("192.0.2.1"));
         for _ in 0..10 {
             addresses.track_unauthenticated(from).unwrap().mark_authenticated();
@@ -178,19 +181,22 @@ mod tests {
         let stays = addresses.track_unauthenticated(from).unwrap();
         drop(addresses.track_unauthenticated(from).unwrap());
         addresses.evict_expired();
-        assert!(addresses.track_unauthenticated(from).is_err(), "one has left, and counts");
+        assert!(
+            addresses.track_unauthenticated(from).is_err(),
+            "the closed connection still counts"
+        );
         assert!(addresses.track_unauthenticated(address("192.0.2.2")).is_ok());
         tokio::time::advance(MINUTE).await;
         addresses.evict_expired();
         let second = addresses.track_unauthenticated(from).unwrap();
-        assert!(addresses.track_unauthenticated(from).is_err(), "one is still here, and counts");
+        assert!(addresses.track_unauthenticated(from).is_err(), "the open connection still counts");
         stays.mark_authenticated();
         assert!(addresses.track_unauthenticated(from).is_ok());
         second.mark_authenticated();
     }
 
     #[test]
-    fn loopback_is_not_counted_where_everybody_is_on_it() {
+    fn loopback_is_exempt_when_configured() {
         let addresses = two_each(false);
         let held: Vec<_> = (0..3).map(|_| addresses.connect(address("127.0.0.1"))).collect();
         assert!(held.iter().all(|held| matches!(held, Ok(None))));

@@ -1,7 +1,6 @@
-//! The places of HTTP connections. When all are taken, a new connection takes the place of one that
-//! has not shown a good token yet, the oldest first, and else of the one that has been idle for the
-//! longest. A connection whose user waits for an answer keeps its place. So strangers push out each
-//! other, and no user.
+//! The HTTP connection limit. At the limit, a new connection evicts the oldest unauthenticated
+//! connection, or else the longest-idle one. An authenticated connection with a request in progress
+//! is never evicted, so a flood of unauthenticated connections mostly evicts itself.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
@@ -16,18 +15,18 @@ use tokio_util::sync::CancellationToken;
 
 use super::addresses::Unauthenticated;
 
-/// Requests on a connection that never shows a good token. Then it ends.
+/// Maximum number of requests on a connection that never authenticates.
 const UNAUTHENTICATED_REQUESTS_MAX: u32 = 32;
-/// One line of the log at most for each of these.
+/// Minimum interval between eviction warnings.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
 
-/// All connections that speak HTTP.
+/// The slots of all HTTP connections.
 pub(crate) struct Connections {
     max: usize,
     state: Mutex<State>,
-    /// A place is free, or may be taken.
+    /// Notified when a slot becomes free or evictable.
     freed: Notify,
-    /// Whose turn it is among the requests of strangers, and of users who were told to slow down.
+    /// Serializes the requests of unauthenticated and throttled connections.
     low_priority: Semaphore,
 }
 
@@ -35,9 +34,9 @@ pub(crate) struct Connections {
 struct State {
     counter: u64,
     slots: BTreeMap<u64, Slot>,
-    /// Those that give way, the first one first.
+    /// The evictable connections, next victim first.
     eviction_order: BTreeSet<(Evictable, u64, u64)>,
-    /// Since the last line of the log.
+    /// Evictions since the last warning.
     evicted: u64,
     logged: Option<Instant>,
 }
@@ -47,37 +46,36 @@ struct Slot {
     evicted: CancellationToken,
 }
 
-/// Why a connection gives way to a new one; these go in this order.
+/// Why a connection may be evicted, in order of eviction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Evictable {
     Unauthenticated,
     Idle,
 }
 
-/// One connection, from its accept until it ends or becomes a session.
+/// An HTTP connection, from accept until it closes or is upgraded.
 pub(crate) struct Connection {
     connections: Arc<Connections>,
     number: u64,
     evicted: CancellationToken,
-    /// It has shown a good token.
     authenticated: AtomicBool,
-    /// As such it counts for its address until then.
+    /// Counts the connection against its address until it authenticates.
     unauthenticated: Mutex<Option<Unauthenticated>>,
-    /// It has asked too much without a good token.
+    /// Notified when the connection reaches [`UNAUTHENTICATED_REQUESTS_MAX`].
     exhausted: Notify,
-    /// Its last answer told it to slow down.
+    /// Whether the last response was a 429.
     throttled: AtomicBool,
-    /// Requests without a complete answer.
+    /// Requests whose response is not complete.
     open: AtomicU32,
-    /// Requests so far.
+    /// Total number of requests.
     requests: AtomicU32,
-    /// Requests that came before the client had waited for an answer.
+    /// Requests received since the client last paused.
     pipelined: AtomicU32,
-    /// Who looks at the connection again when no request is open any more.
+    /// Woken when the last open request completes.
     reader: AtomicWaker,
 }
 
-/// A request that is being answered.
+/// Marks a request as in progress until dropped.
 pub(crate) struct OpenRequest(Arc<Connection>);
 
 impl Connections {
@@ -86,7 +84,7 @@ impl Connections {
         Arc::new(Self { max, state: Mutex::default(), freed: Notify::new(), low_priority })
     }
 
-    /// Waits for a place and takes it. Cancel safe.
+    /// Waits for a slot and acquires it. Cancel safe.
     pub(crate) async fn take(self: &Arc<Self>) -> Arc<Connection> {
         loop {
             if let Some(connection) = self.try_take() {
@@ -161,8 +159,7 @@ impl State {
             tracing::warn!(
                 connections = self.slots.len() + 1,
                 evicted = self.evicted,
-                "all places for connections are taken; new ones take the places of unproven and \
-                 idle ones"
+                "connection limit reached, evicting unauthenticated and idle connections"
             );
             (self.evicted, self.logged) = (0, Some(Instant::now()));
         }
@@ -170,12 +167,12 @@ impl State {
 }
 
 impl Connection {
-    /// Resolves when its place is another's: it must end.
+    /// Resolves when the connection has lost its slot and must close.
     pub(crate) async fn evicted(&self) {
         self.evicted.cancelled().await;
     }
 
-    /// A request on it has shown a good token.
+    /// Records that a request on this connection presented a valid token.
     pub(crate) fn mark_authenticated(&self) {
         if !self.authenticated.swap(true, Ordering::Relaxed) {
             self.connections.lock().set(self.number, None);
@@ -185,7 +182,7 @@ impl Connection {
         }
     }
 
-    /// It counts for its address until it has shown a good token.
+    /// Attaches the per-address permit, which is released on authentication.
     pub(crate) fn set_unauthenticated(&self, unauthenticated: Option<Unauthenticated>) {
         *self.unauthenticated() = unauthenticated;
     }
@@ -194,23 +191,23 @@ impl Connection {
         self.unauthenticated.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Whether its last answer told it to slow down.
+    /// Records whether the last response was a 429.
     pub(crate) fn set_throttled(&self, is_throttled: bool) {
         self.throttled.store(is_throttled, Ordering::Relaxed);
     }
 
-    /// Waits until a request may be looked at. Those of strangers and of throttled connections have
-    /// one turn for all of them, and everybody else who has something to do comes between two of
-    /// them. Cancel safe.
+    /// Waits until a request may be handled. Requests of unauthenticated and throttled connections
+    /// pass one at a time, and all other ready tasks run between two of them. Cancel safe.
     pub(crate) async fn wait_turn(&self) {
         if !self.is_authenticated() || self.throttled.load(Ordering::Relaxed) {
-            // Never closed.
+            // The semaphore is never closed.
             let _turn = self.connections.low_priority.acquire().await;
             tokio::task::yield_now().await;
         }
     }
 
-    /// Whether it has asked so much without a good token that it must end after this answer.
+    /// Returns whether the connection has made too many unauthenticated requests and must close
+    /// after this response.
     pub(crate) fn is_exhausted(&self) -> bool {
         let is_exhausted =
             !self.is_authenticated() && self.requests() >= UNAUTHENTICATED_REQUESTS_MAX;
@@ -220,12 +217,12 @@ impl Connection {
         is_exhausted
     }
 
-    /// Resolves when [`Self::is_exhausted`] has said so.
+    /// Resolves once [`Self::is_exhausted`] has returned true.
     pub(crate) async fn exhausted(&self) {
         self.exhausted.notified().await;
     }
 
-    /// A request has begun.
+    /// Records the start of a request.
     pub(crate) fn request(self: &Arc<Self>) -> OpenRequest {
         self.requests.fetch_add(1, Ordering::Relaxed);
         self.pipelined.fetch_add(1, Ordering::Relaxed);
@@ -236,27 +233,27 @@ impl Connection {
         OpenRequest(self.clone())
     }
 
-    /// Requests so far.
+    /// Returns the total number of requests.
     pub(crate) fn requests(&self) -> u32 {
         self.requests.load(Ordering::Relaxed)
     }
 
-    /// Whether a request is being answered.
+    /// Returns whether a request is in progress.
     pub(crate) fn is_busy(&self) -> bool {
         self.open.load(Ordering::Relaxed) > 0
     }
 
-    /// Requests that came since the client last waited.
+    /// Returns the number of requests received since the client last paused.
     pub(crate) fn pipelined(&self) -> u32 {
         self.pipelined.load(Ordering::Relaxed)
     }
 
-    /// The client has sent nothing more: it waits.
+    /// Records that the client has no more input pending.
     pub(crate) fn note_waiting(&self) {
         self.pipelined.store(0, Ordering::Relaxed);
     }
 
-    /// Wakes the task when no request is open any more.
+    /// Wakes the task when the last open request completes.
     pub(crate) fn wake_when_idle(&self, cx: &Context<'_>) {
         self.reader.register(cx.waker());
     }
@@ -302,13 +299,13 @@ mod tests {
     }
 
     #[test]
-    fn a_new_connection_takes_the_place_of_the_oldest_unproven_one_then_of_the_longest_idle() {
+    fn the_oldest_unauthenticated_connection_is_evicted_before_the_longest_idle_one() {
         let all = Connections::new(3);
         let [first, second, third] = [(); 3].map(|()| all.try_take().unwrap());
         first.mark_authenticated();
         let fourth = all.try_take().unwrap();
         assert!(is_evicted(&second) && !is_evicted(&first) && !is_evicted(&third));
-        // The evicted one ends; its place was given away already.
+        // The evicted connection closes. Its slot has already been reassigned.
         drop(second);
         for idle in [&fourth, &third, &first] {
             idle.mark_authenticated();
@@ -317,13 +314,16 @@ mod tests {
         let fifth = all.try_take().unwrap();
         assert!(is_evicted(&fourth) && !is_evicted(&third) && !is_evicted(&first));
         let sixth = all.try_take().unwrap();
-        assert!(is_evicted(&fifth) && !is_evicted(&third), "strangers push out each other");
+        assert!(
+            is_evicted(&fifth) && !is_evicted(&third),
+            "unauthenticated connections evict each other"
+        );
         drop(sixth);
         assert_eq!(all.lock().slots.len(), 2);
     }
 
     #[tokio::test]
-    async fn a_throttled_user_waits_among_the_strangers_until_a_request_is_served() {
+    async fn a_throttled_connection_has_low_priority_until_a_request_succeeds() {
         let all = Connections::new(1);
         let user = all.try_take().unwrap();
         user.mark_authenticated();
@@ -335,7 +335,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn one_whose_user_waits_for_an_answer_keeps_its_place_until_it_is_there() {
+    async fn an_authenticated_connection_is_not_evicted_during_a_request() {
         let all = Connections::new(1);
         let busy = all.try_take().unwrap();
         busy.mark_authenticated();

@@ -1,4 +1,5 @@
-//! A client's stream: HTTP first, then perhaps a session, and counted as long as it is open.
+//! A client's byte stream, which counts against its address for as long as it is open, including
+//! after an upgrade.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -8,7 +9,6 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
 use super::addresses::AddressPermit;
 
-/// See the module.
 pub(crate) struct CountedStream {
     stream: net::Stream,
     _permit: AddressPermit,
@@ -19,7 +19,7 @@ impl CountedStream {
         Self { stream, _permit: permit }
     }
 
-    /// Counted from now on for another address, if there is one.
+    /// Replaces the permit with that of a forwarded address, if there is one.
     pub(crate) fn with_permit(self, forwarded: AddressPermit) -> Self {
         Self { _permit: forwarded.or(self._permit), ..self }
     }

@@ -1,46 +1,44 @@
-//! How many sessions start at once. When an edge has died, thousands of clients come to the others
-//! together; an edge that takes all of them serves nobody.
+//! An adaptive limit on concurrent session handshakes. When an edge fails, thousands of clients
+//! reconnect to the others at once, and an edge that accepted all of them would serve none.
 //!
-//! An edge measures how late its own work is done. While that is late for longer than a moment,
-//! fewer sessions may start at once. Whoever is refused gets a slot to come again: the slots follow
-//! each other as fast as sessions have started lately.
+//! The limit shrinks while the edge's scheduling delay is above a target, and grows otherwise. Each
+//! rejected client gets its own retry time, spaced at the recent handshake rate.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-/// Work that waits so long for its turn is late.
+/// The scheduling delay above which the limit shrinks.
 const DELAY_TARGET: Duration = Duration::from_millis(100);
-/// So many may always start at once.
+/// Lower bound of the adaptive limit.
 const LIMIT_MIN: f64 = 128.0;
-/// Sessions started in a second, before it was ever measured, and the least that is believed.
+/// Handshakes per second assumed before the first measurement.
 const RATE_INITIAL: f64 = 500.0;
 const RATE_MIN: f64 = 20.0;
-/// The first slot is so far away, and the last.
+/// Bounds of the retry delay.
 const RETRY_MIN: Duration = Duration::from_millis(250);
 const RETRY_MAX: Duration = Duration::from_secs(30);
-/// Share of the newest measurement in the rate.
+/// Weight of the newest sample in the moving average of the rate.
 const SMOOTHING: f64 = 0.3;
 
-/// See the module.
 pub(crate) struct HandshakeLimiter(Mutex<State>);
 
-/// One session that starts. Dropped, it has started, or has given up.
+/// A handshake in progress. Drop it when the handshake completes or is abandoned.
 pub(crate) struct HandshakePermit(Arc<HandshakeLimiter>);
 
 struct State {
     limit_max: f64,
-    /// So many may start at once, now.
+    /// The current limit on concurrent handshakes.
     limit: f64,
-    /// Otherwise none starts.
+    /// False while new sessions are shed.
     is_open: bool,
     in_progress: usize,
-    /// Since the last look.
+    /// Handshakes that ended since the last sample.
     completed: u32,
     has_rejected: bool,
     sampled_at: Instant,
-    /// Sessions that start in a second when more want to.
+    /// Handshakes per second, measured while the limiter is saturated.
     rate: f64,
     next_slot: Instant,
 }
@@ -64,10 +62,10 @@ impl HandshakeLimiter {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Lets a session start.
+    /// Starts a handshake.
     ///
     /// # Errors
-    /// How long its client is to wait before it comes again.
+    /// Returns how long the client should wait before it retries.
     pub(crate) fn try_acquire(self: &Arc<Self>, now: Instant) -> Result<HandshakePermit, Duration> {
         let mut state = self.lock();
         if state.is_open && (state.in_progress as f64) < state.limit {
@@ -80,14 +78,14 @@ impl HandshakeLimiter {
         Err(slot - now)
     }
 
-    /// Several times a second: how late work is done, for a while already, and whether new sessions
-    /// are taken at all.
+    /// Adapts the limit to the sustained scheduling `delay`. `is_open` is false to reject all
+    /// handshakes. Called several times a second.
     pub(crate) fn sample(&self, delay: Duration, is_open: bool, now: Instant) {
         let mut state = self.lock();
         let elapsed = now.saturating_duration_since(state.sampled_at).as_secs_f64();
         let completed = f64::from(std::mem::take(&mut state.completed));
         state.sampled_at = now;
-        // While none may start, the rate is not known.
+        // The rate cannot be measured while all handshakes are rejected.
         let was_open = std::mem::replace(&mut state.is_open, is_open);
         if std::mem::take(&mut state.has_rejected) && elapsed > 0.0 && was_open {
             let measured = completed / elapsed;
@@ -113,7 +111,7 @@ mod tests {
     const INTERVAL: Duration = Duration::from_millis(125);
 
     #[test]
-    fn an_edge_that_is_late_lets_fewer_in_at_once_and_gives_the_others_slots() {
+    fn overload_lowers_the_limit_and_spreads_retries() {
         let begun = Instant::now();
         let limiter = HandshakeLimiter::new(1_000, begun);
         let all: Vec<_> = (0..1_000).map(|_| limiter.try_acquire(begun).ok().unwrap()).collect();
@@ -125,7 +123,7 @@ mod tests {
             limiter.sample(DELAY_TARGET * 2, true, now);
         }
         let mut held: Vec<_> = (0..128).map(|_| limiter.try_acquire(now).ok().unwrap()).collect();
-        // Ten start in each turn, and more want to.
+        // Ten handshakes complete per interval while more are waiting.
         for _ in 0..40 {
             held.drain(..10);
             held.extend((0..10).map_while(|_| limiter.try_acquire(now).ok()));
@@ -136,13 +134,16 @@ mod tests {
         now += RETRY_MAX;
         let waits: Vec<_> = (0..=80).map(|_| limiter.try_acquire(now).err().unwrap()).collect();
         let second = waits[80] - waits[0];
-        assert!((second.as_secs_f64() - 1.0).abs() < 0.2, "80 in a second start: {second:?}");
+        assert!(
+            (second.as_secs_f64() - 1.0).abs() < 0.2,
+            "retries are spaced at 80 per second: {second:?}"
+        );
         assert!((0..10_000).all(|_| limiter.try_acquire(now).err().unwrap() <= RETRY_MAX));
         for _ in 0..40 {
             limiter.sample(Duration::ZERO, true, now);
         }
         held.extend((0..2_000).map_while(|_| limiter.try_acquire(now).ok()));
-        assert_eq!(held.len(), 1_000, "it is not late any more");
+        assert_eq!(held.len(), 1_000, "the limit has recovered");
         held.clear();
         limiter.sample(DELAY_TARGET * 9, false, now);
         assert!(limiter.try_acquire(now).is_err(), "new sessions are shed");

@@ -1,6 +1,5 @@
-//! How slowly a request may come: with a pause of at most `pause` between two pieces, and, after
-//! the first `pause`, at [`MinRate::bytes_per_second`] on average. So a slow uplink gets through and a
-//! drip does not hold a connection.
+//! A minimum data rate for request heads and bodies. It admits slow uplinks, but prevents a
+//! slowloris client from holding a connection.
 
 use std::time::Duration;
 
@@ -8,12 +7,11 @@ use tokio::time::Instant;
 
 use crate::options::Limits;
 
-/// What is asked of a sender.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct MinRate {
-    /// Between two pieces, and until the average counts.
+    /// The longest gap between two reads, and the grace period before the average applies.
     pub(crate) pause: Duration,
-    /// On average.
+    /// The minimum average rate.
     pub(crate) bytes_per_second: u32,
 }
 
@@ -23,7 +21,7 @@ impl MinRate {
     }
 }
 
-/// One head, or one body, on its way.
+/// The progress of reading one request head or body.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct ReadProgress {
     begun: Instant,
@@ -37,13 +35,13 @@ impl ReadProgress {
         Self { begun, last: begun, bytes: 0 }
     }
 
-    /// A piece has come.
+    /// Records a read.
     pub(crate) fn note(&mut self, bytes: usize) {
         self.bytes = self.bytes.saturating_add(bytes);
         self.last = Instant::now();
     }
 
-    /// When it is too slow, unless more comes before.
+    /// Returns the time by which more data must arrive.
     pub(crate) fn deadline(&self, min_rate: MinRate) -> Instant {
         let bytes = u32::try_from(self.bytes).unwrap_or(u32::MAX);
         let earned = Duration::from_secs(1) * bytes / min_rate.bytes_per_second.max(1);
@@ -57,7 +55,7 @@ mod tests {
 
     const PACE: MinRate = MinRate { pause: Duration::from_secs(15), bytes_per_second: 200 };
 
-    /// Sends pieces at an interval; how many of them came in time.
+    /// Sends chunks at an interval, and returns how many arrived in time.
     async fn sent(pieces: usize, bytes: usize, interval: Duration) -> usize {
         let mut progress = ReadProgress::begin();
         for n in 0..pieces {
@@ -71,12 +69,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_slow_sender_gets_through_and_neither_a_silent_one_nor_a_drip_does() {
+    async fn a_slow_sender_passes_but_a_stalled_or_trickling_one_times_out() {
         let second = Duration::from_secs(1);
         // 16 KiB at 300 bytes a second.
         assert_eq!(sent(55, 300, second).await, 55);
         assert_eq!(sent(10, 3_000, 14 * second).await, 10);
-        assert_eq!(sent(10, 100_000, 16 * second).await, 0, "nothing for too long");
-        assert_eq!(sent(1_000, 1, second).await, 15, "a drip");
+        assert_eq!(sent(10, 100_000, 16 * second).await, 0, "the pause is too long");
+        assert_eq!(sent(1_000, 1, second).await, 15, "the average rate is too low");
     }
 }

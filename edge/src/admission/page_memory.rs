@@ -1,13 +1,11 @@
-//! Pages of history: the memory that they take while they wait for their readers, and the pace at
-//! which a user gets them. From the [API](crate::api) and the [backfill](crate::backfill), before
-//! they ask a home.
+//! Limits the memory and the per-user byte rate of history pages. The [API](crate::api) and the
+//! [backfill](crate::backfill) reserve memory here before they query a shard owner.
 //!
-//! The memory is a budget over all of an edge. A page is held from the question until the client
-//! has taken it. When the budget is used up, the next question waits; when a user has their share,
-//! their next question waits, and nobody else's. So it does when a user has had many bytes in a
-//! short time, whether or not they read them: a large page costs cores and edge more than all else
-//! that a user may ask. Even within a burst their pages travel one after the other, so that acks on
-//! the same link get in between.
+//! A reservation lasts from the query until the client has received the page. A query waits when
+//! the edge's budget or its user's share is exhausted. It also waits when its user has exceeded the
+//! byte rate, whether or not they read the pages, because a large page is the most expensive thing
+//! a user can request. Even within a burst, a user's pages are fetched one at a time, so that acks
+//! on the same link are not delayed.
 
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -20,18 +18,17 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use wire::command::Actor;
 use wire::{TenantId, UserId};
 
-/// What a semaphore counts.
+/// Bytes per semaphore permit.
 const UNIT_BYTES: usize = 1_024;
-/// A user's share of the budget is one of so many.
+/// One user may hold `1 / SHARES` of the budget.
 const SHARES: usize = 16;
-/// How much a user may have at once, as time at their pace.
+/// How far a user may run ahead of the sustained byte rate.
 const BURST: Duration = Duration::from_secs(4);
-/// Within a burst, pages come so many times faster than the user's pace.
+/// The ratio of the peak rate within a burst to the sustained rate.
 const PEAK: u32 = 8;
-/// How long a question waits for the user's last page. That may be of a home that is far, or lost.
+/// How long a query waits for the user's previous page, whose home may be distant or down.
 const OVERLAP: Duration = Duration::from_millis(15);
 
-/// See the module.
 pub(crate) struct PageBudget {
     total: Arc<Semaphore>,
     total_units: u32,
@@ -39,28 +36,26 @@ pub(crate) struct PageBudget {
     users: ExpiringMap<(TenantId, UserId), Arc<UserBudget>>,
 }
 
-/// What one user may have.
 struct UserBudget {
     memory: Arc<Semaphore>,
     schedule: Mutex<Schedule>,
-    /// Held by the question whose turn it is. It names the page before: that has come when this is
-    /// cancelled.
+    /// Locked by the next query in line. The token is cancelled when the previous page has arrived.
     last_page: tokio::sync::Mutex<Option<CancellationToken>>,
 }
 
-/// When everything that a user had is paid for.
+/// The theoretical arrival times (GCRA) at the sustained and at the peak rate.
 struct Schedule {
     sustained: Instant,
     peak: Instant,
 }
 
-/// Memory that is held. Dropped, it is free again.
+/// Memory reserved for a page, released on drop.
 pub(crate) struct Reservation {
     share: OwnedSemaphorePermit,
     total: OwnedSemaphorePermit,
     user: Arc<UserBudget>,
     bytes_per_second: u32,
-    /// Until the page has come.
+    /// Dropped when the page arrives.
     in_flight: Option<DropGuard>,
 }
 
@@ -69,7 +64,6 @@ fn units(bytes: usize) -> u32 {
 }
 
 impl PageBudget {
-    /// Of so many bytes.
     pub(crate) fn new(bytes: usize) -> Self {
         let total_units = units(bytes).min(Semaphore::MAX_PERMITS as u32).max(1);
         Self {
@@ -80,8 +74,7 @@ impl PageBudget {
         }
     }
 
-    /// Waits for so much memory in a user's name; for all of their share if that is less. Cancel
-    /// safe.
+    /// Waits for `bytes` of memory, capped at the user's share. Cancel safe.
     pub(crate) async fn reserve(
         &self,
         actor: &Actor,
@@ -90,7 +83,7 @@ impl PageBudget {
     ) -> Option<Reservation> {
         let units = units(bytes).clamp(1, self.share_units);
         let user = self.user_budget(actor)?;
-        // What is their own first: whoever waits for that stands in nobody's way.
+        // Acquire the user's share first, so that waiting for it does not block other users.
         let share = user.memory.clone().acquire_many_owned(units).await.ok()?;
         let in_flight = Some(user.wait_turn().await);
         let total = self.total.clone().acquire_many_owned(units).await.ok()?;
@@ -107,8 +100,7 @@ impl PageBudget {
         self.users.update(key, new, |user_budget| user_budget.clone())
     }
 
-    /// Forgets the shares of those who have nothing and owe nothing, and reports what is held,
-    /// bytes.
+    /// Evicts users without reservations or rate debt. Returns the number of reserved bytes.
     pub(crate) fn evict_expired(&self) -> usize {
         let now = Instant::now();
         self.users.evict(|user_budget| {
@@ -120,7 +112,7 @@ impl PageBudget {
 }
 
 impl UserBudget {
-    /// Waits until the user may ask for the next page.
+    /// Waits until the user may request the next page.
     async fn wait_turn(&self) -> DropGuard {
         let mut last_page = self.last_page.lock().await;
         if let Some(page) = &*last_page {
@@ -132,10 +124,10 @@ impl UserBudget {
         last_page.insert(CancellationToken::new()).clone().drop_guard()
     }
 
-    /// When the user may have the next page, if not now.
+    /// Returns when the user may request the next page, or `None` if that is now.
     fn blocked_until(&self) -> Option<Instant> {
         let schedule = self.schedule();
-        // Small pages are not spaced: no timer is that fine.
+        // Small pages are not spaced, because timers are too coarse for that.
         let until = schedule.sustained.checked_sub(BURST).max(schedule.peak.checked_sub(OVERLAP));
         until.filter(|at| *at > Instant::now())
     }
@@ -154,13 +146,13 @@ impl UserBudget {
 }
 
 impl Reservation {
-    /// The user has caused so many bytes to travel.
+    /// Charges `bytes` against the user's byte rate.
     pub(crate) fn charge(&self, bytes: usize) {
         self.user.charge(bytes, self.bytes_per_second);
     }
 
-    /// So many bytes came: the user is charged for them, and what was held beyond them is free.
-    /// More than was held is not counted.
+    /// Charges the user for a page of `bytes` that has arrived, and releases the surplus memory.
+    /// The reservation never grows.
     pub(crate) fn shrink_to(&mut self, bytes: usize) {
         self.charge(bytes);
         self.in_flight = None;
@@ -170,7 +162,8 @@ impl Reservation {
         }
     }
 
-    /// The bytes of a response, which hold the memory until the last of them has left.
+    /// Converts a response into a buffer that holds the reservation until its last slice is
+    /// dropped.
     pub(crate) fn into_bytes(mut self, response: Vec<u8>) -> Bytes {
         struct Body(Vec<u8>, #[expect(dead_code, reason = "held, not read")] Reservation);
         impl AsRef<[u8]> for Body {
@@ -197,18 +190,18 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_user_waits_for_their_own_share_and_all_for_the_whole() {
+    async fn reservations_wait_for_the_user_share_and_for_the_total_budget() {
         let budget = PageBudget::new(16 * MIB);
         let reserve = |user: &str, bytes| {
             budget.reserve(&actor(user), bytes, u32::MAX).now_or_never().flatten()
         };
         let mut page = reserve("ann", MIB).unwrap();
-        assert!(reserve("ann", 1).is_none(), "her share is used up");
+        assert!(reserve("ann", 1).is_none(), "the user's share is exhausted");
         page.shrink_to(MIB / 2);
         let half = reserve("ann", MIB / 2).unwrap();
         let others: Vec<Reservation> =
             (0..15).map(|n| reserve(&format!("u{n}"), 9 * MIB).unwrap()).collect();
-        assert!(reserve("late", 1).is_none(), "all is used up");
+        assert!(reserve("late", 1).is_none(), "the total budget is exhausted");
         assert_eq!(budget.evict_expired(), 16 * MIB);
         drop(half);
         assert!(reserve("late", MIB / 2).is_some());
@@ -218,15 +211,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_user_who_has_had_much_waits_whatever_became_of_it_and_nobody_else_does() {
+    async fn the_byte_rate_delays_only_the_user_who_exceeds_it() {
         let budget = PageBudget::new(1_024 * MIB);
         let reserve =
             |user: &str| budget.reserve(&actor(user), MIB, MIB as u32).now_or_never().flatten();
-        // Few: a task that takes much at once has to wait for others.
+        // Keep this small: tokio's cooperative budget makes a task yield after many acquisitions.
         for _ in 0..10 {
-            let mut small = reserve("ann").expect("she pays for what she got");
+            let mut small = reserve("ann").expect("only received bytes are charged");
             small.shrink_to(1_024);
-            drop(reserve("ann").expect("and for no page that never came"));
+            drop(reserve("ann").expect("a page that never arrived is not charged"));
         }
         let burst = async || {
             let mut pages = 0;
@@ -238,10 +231,10 @@ mod tests {
             }
             pages
         };
-        assert_eq!(burst().await, 5, "a burst of four seconds, and the time that it takes");
+        assert_eq!(burst().await, 5, "a four-second burst plus the refill during it");
         assert!(reserve("bob").is_some());
         budget.evict_expired();
-        assert!(reserve("ann").is_none(), "what she owes is remembered");
+        assert!(reserve("ann").is_none(), "the rate debt survives eviction");
         tokio::time::advance(Duration::from_secs(2)).await;
         assert_eq!(burst().await, 2);
         tokio::time::advance(BURST * 2).await;
@@ -250,7 +243,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_page_waits_for_the_one_before_it_but_not_for_a_lost_home() {
+    async fn a_page_waits_for_the_previous_one_only_briefly() {
         let (budget, ann) = (PageBudget::new(1_024 * MIB), actor("ann"));
         let reserve = || budget.reserve(&ann, MIB, u32::MAX);
         let _lost = reserve().await.unwrap();
@@ -260,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_response_holds_its_memory_until_its_last_bytes_are_gone() {
+    async fn a_response_holds_its_memory_until_its_last_slice_is_dropped() {
         let budget = PageBudget::new(16 * MIB);
         let page = budget.reserve(&actor("ann"), MIB, u32::MAX).now_or_never().flatten().unwrap();
         let mut bytes = page.into_bytes(vec![7; MIB / 4]);

@@ -1,8 +1,8 @@
-//! How much anybody may ask: token buckets for each user, and one for each tenant. From the
-//! [gate](crate::gate) and the [session](crate::session), before anything goes to a home.
+//! Request rate limits: token buckets per user, and one per tenant. They apply before a request is
+//! sent to a shard owner.
 //!
-//! Their sizes are the tenant's ([`TenantLimits`]). A bucket that is full again is forgotten. What a
-//! user takes at other edges of the region is counted [behind them](regional).
+//! The tenant's [`TenantLimits`] set the bucket sizes. Full buckets are evicted. Usage at the
+//! region's other edges is counted asynchronously by [`regional`].
 
 mod devices;
 mod quotas;
@@ -29,18 +29,18 @@ pub(crate) use devices::{DeviceGroup, device_type};
 use quotas::{Quotas, as_durations, non_zero};
 use regional::{RegionalRates, Usage};
 
-/// A client that was told to wait less would ask again before its next frames are here, and have
-/// them taken out of order.
+/// Minimum retry delay. With less, a retry could interleave with frames that the client has already
+/// sent, and reorder its messages.
 const RETRY_MIN: Duration = Duration::from_millis(500);
-/// What a request gets of history on average, while a user asks as often as they may.
+/// The average history volume per request for a user at the full request rate.
 const HISTORY_BYTES_PER_REQUEST: u32 = 128 * 1024;
-/// A user who sends the largest bodies as fast as they may gets them on a hundred sessions in time.
+/// Allows a user who sends maximum-size messages at the full rate to receive them on 100 sessions
+/// without delay.
 const FRAME_BYTES_PER_SEND: u64 = 100 * wire::limits::BODY_BYTES as u64;
 
 type KeyedLimiter<K> = RateLimiter<K, HashMapStateStore<K>, MonotonicClock>;
 pub(crate) type DirectLimiter = RateLimiter<NotKeyed, InMemoryState, MonotonicClock>;
 
-/// See the module.
 pub(crate) struct RateLimits {
     tenants: RwLock<HashMap<TenantId, Arc<TenantBuckets>>>,
     pub(crate) regional: RegionalRates,
@@ -48,14 +48,13 @@ pub(crate) struct RateLimits {
     is_shedding: AtomicBool,
 }
 
-/// The buckets of one tenant.
 struct TenantBuckets {
     people: Buckets,
     bots: Buckets,
     all_sends: Option<DirectLimiter>,
 }
 
-/// The buckets of users who have the same limits.
+/// The buckets of a class of users that share the same limits.
 struct Buckets {
     limits: TenantLimits,
     quotas: Quotas,
@@ -66,7 +65,7 @@ struct Buckets {
     frames: KeyedLimiter<UserId>,
 }
 
-/// So many a second, whoever asks.
+/// Creates an unkeyed limiter of `max` events per second.
 pub(crate) fn per_second(max: u16) -> DirectLimiter {
     single(Quota::per_second(non_zero(max)))
 }
@@ -104,7 +103,7 @@ impl Buckets {
         }
     }
 
-    /// How what was taken is counted over all edges. None: it is not, any more.
+    /// Returns the quota for a kind of regional usage, or `None` if it is no longer limited.
     fn quota(&self, kind: &str) -> Option<Quota> {
         let Quotas { sends, all_sends, conversations, members, requests, frames } = self.quotas;
         match kind {
@@ -120,25 +119,25 @@ impl Buckets {
 }
 
 const SEND: &str = "send";
-/// Those of a tenant.
+/// The messages of a whole tenant.
 const ALL_SENDS: &str = "all-sends";
 const FRAME: &str = "frame";
 const REQUEST: &str = "request";
 const CONVERSATION: &str = "conversation";
 const MEMBERS: &str = "members";
 
-/// What is counted.
+/// The bucket that a request is charged to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum RequestKind {
-    /// A message, or a change of one.
+    /// A new message, or an edit, deletion or reaction.
     Send,
-    /// A frame of a session that is none.
+    /// Any other frame of a session.
     Frame,
-    /// A request over HTTP, whatever it asks for.
+    /// Any HTTP request.
     Request,
-    /// A conversation.
+    /// A new conversation.
     Conversation,
-    /// So many users are added to one.
+    /// Adding this many members to a conversation.
     Members(u32),
 }
 
@@ -150,8 +149,8 @@ impl RateLimits {
         rates
     }
 
-    /// Counts by the limits of these tenants from now on. Who has asked for how much is forgotten of
-    /// those tenants whose limits change.
+    /// Applies the tenants' current limits. The buckets of a tenant are reset if its limits have
+    /// changed.
     pub(crate) fn take_tenants(&self, world: &World) {
         let mut known = self.tenants.write().unwrap_or_else(PoisonError::into_inner);
         let buckets = world.tenants.iter().map(|tenant| {
@@ -163,8 +162,8 @@ impl RateLimits {
         *known = buckets.collect();
     }
 
-    /// While messages are shed, each counts as many as its user may send in a second: whoever sends
-    /// much pays for it, and everybody may say something.
+    /// While messages are shed, each one costs a full second of its user's quota. Heavy senders are
+    /// throttled, and every user can still send occasionally.
     pub(crate) fn set_shedding(&self, is_shedding: bool) {
         self.is_shedding.store(is_shedding, Ordering::Relaxed);
     }
@@ -173,37 +172,35 @@ impl RateLimits {
         self.tenants.read().unwrap_or_else(PoisonError::into_inner).get(tenant).cloned()
     }
 
-    /// The limits of a tenant.
     pub(crate) fn limits(&self, tenant: &TenantId) -> TenantLimits {
         self.of(tenant).map_or_else(TenantLimits::default, |found| found.people.limits.clone())
     }
 
-    /// The pace at which a user of a tenant gets history: their requests, each with a page of
-    /// ordinary size.
+    /// Returns the per-user byte rate for history: one average page for each allowed request.
     pub(crate) fn history_bytes_per_second(&self, tenant: &TenantId) -> u32 {
         let requests = u32::from(self.limits(tenant).requests_per_minute);
         requests.saturating_mul(HISTORY_BYTES_PER_REQUEST) / 60
     }
 
-    /// The pace of a user's [turns](crate::transport::turns). It grows with what they may send.
+    /// Returns the per-user byte rate for large frames, which grows with the message rate limit.
     pub(crate) fn frame_bytes_per_second(&self, tenant: &TenantId) -> u64 {
         let sends = self.of(tenant).map_or(0, |found| found.people.limits.sends_per_second);
         u64::from(sends.max(TenantLimits::default().sends_per_second)) * FRAME_BYTES_PER_SEND
     }
 
-    /// Counts what a user asks.
+    /// Charges a request to its user.
     ///
     /// # Errors
-    /// `rate_limited`, with the time after which it would be taken: nothing is counted then.
-    /// `overloaded` for a message that would be taken if none were shed.
+    /// `rate_limited` with a retry delay, or `overloaded` for a message while messages are shed.
     pub(crate) fn take(&self, actor: &Actor, request: RequestKind) -> Result<(), Refusal> {
-        // A tenant that the world does not know is refused elsewhere.
+        // Unknown tenants are rejected elsewhere.
         let Some(tenant) = self.of(&actor.tenant) else { return Ok(()) };
         let buckets = tenant.of(Some(&actor.user));
         let (user, is_shedding) = (&actor.user, self.is_shedding.load(Ordering::Relaxed));
         let (taken, kind, what, count) = match request {
             RequestKind::Send => {
-                // Whoever is refused uses up nothing of the tenant's.
+                // Check the user first, so that a rejected message does not consume the tenant's
+                // quota.
                 let waits = self.regional.take(&actor.tenant, Some(user), SEND, 0);
                 let price = if is_shedding { buckets.limits.sends_per_second } else { 1 };
                 let taken = waits.and_then(|()| take_n(&buckets.sends, user, price.into()));
@@ -235,7 +232,8 @@ impl RateLimits {
         })
     }
 
-    /// What the region is to count for this edge. None: the tenant has no such limit any more.
+    /// Converts local usage into a regional charge. Returns `None` if the tenant no longer has this
+    /// limit.
     pub(crate) fn charge(&self, Usage { key, count }: &Usage) -> Option<Charge> {
         let (tenant, user, kind) = key.clone();
         let quota = self.of(&tenant)?.of(user.as_ref()).quota(kind)?;
@@ -243,7 +241,7 @@ impl RateLimits {
         Some(Charge { tenant, user, kind, cost, burst })
     }
 
-    /// Forgets the buckets that are full.
+    /// Evicts the buckets that have refilled completely.
     pub(crate) fn evict_expired(&self) {
         let tenants = self.tenants.read().unwrap_or_else(PoisonError::into_inner);
         let all: Vec<_> = tenants.values().cloned().collect();
@@ -267,7 +265,8 @@ fn take_one<K: Hash + Eq + Clone>(bucket: &KeyedLimiter<K>, key: &K) -> Result<(
     bucket.check_key(key).map_err(|wait| wait_of(&wait))
 }
 
-/// More than the bucket holds is as much as it holds: the request was within its own limits.
+/// Takes `n` tokens, capped at the bucket's capacity. The size of a single request is limited
+/// elsewhere.
 fn take_n(bucket: &KeyedLimiter<UserId>, key: &UserId, n: u32) -> Result<(), Duration> {
     let Some(n) = NonZeroU32::new(n) else { return Ok(()) };
     match bucket.check_key_n(key, n) {
@@ -286,11 +285,11 @@ fn wait_of(wait: &NotUntil<Instant>) -> Duration {
     wait.wait_time_from(MonotonicClock.now())
 }
 
-/// The answer to what is too much.
+/// Builds a `rate_limited` error and counts it.
 pub(crate) fn refused(wait: Duration, kind: &'static str, what: &str) -> Refusal {
     metrics::counter!("hearth_edge_rate_limited_total", "kind" => kind).increment(1);
     let refusal =
-        Refusal::new(ErrorCode::RateLimited, format!("too many {what} in a short time; wait"));
+        Refusal::new(ErrorCode::RateLimited, format!("rate limit exceeded: too many {what}"));
     let wait_ms = u64::try_from(wait.as_millis()).unwrap_or(u64::MAX);
     Refusal { retry_after_ms: Some(wait_ms), ..refusal }
 }
@@ -311,9 +310,9 @@ mod tests {
     }
 
     #[test]
-    fn a_user_has_a_burst_of_each_kind_and_takes_nothing_from_others() {
+    fn each_user_has_a_separate_burst_of_each_kind() {
         let rates = RateLimits::new(&World::default_world());
-        // A slow machine may have refilled some.
+        // On a slow machine some tokens may have been refilled.
         assert!((60..100).contains(&taken(&rates, "ann", RequestKind::Send, 500)));
         assert!((50..52).contains(&taken(&rates, "ann", RequestKind::Conversation, 500)));
         assert_eq!(taken(&rates, "bob", RequestKind::Send, 60), 60);
@@ -325,18 +324,18 @@ mod tests {
     }
 
     #[test]
-    fn a_bot_has_limits_of_its_own() {
+    fn bots_have_separate_limits() {
         let rates = RateLimits::new(&World::default_world());
         assert!((150..500).contains(&taken(&rates, "bot:1", RequestKind::Send, 500)));
         assert_eq!(taken(&rates, "bot:1", RequestKind::Request, 3_000), 3_000);
     }
 
     #[test]
-    fn while_messages_are_shed_everybody_may_send_a_few_and_nobody_many() {
+    fn shedding_limits_every_user_to_a_few_messages() {
         let rates = RateLimits::new(&World::default_world());
         rates.set_shedding(true);
         for user in ["ann", "bob"] {
-            // A slow machine may have refilled some.
+            // On a slow machine some tokens may have been refilled.
             assert!((3..10).contains(&taken(&rates, user, RequestKind::Send, 100)));
         }
         let refused = rates.take(&actor("ann"), RequestKind::Send).unwrap_err();
@@ -347,7 +346,7 @@ mod tests {
     }
 
     #[test]
-    fn a_tenant_may_have_a_bound_of_its_own_and_full_buckets_are_forgotten() {
+    fn the_tenant_limit_applies_and_full_buckets_are_evicted() {
         let mut world = World::default_world();
         world.tenants[0].limits.tenant_sends_per_second = Some(5);
         let rates = RateLimits::new(&world);
@@ -361,7 +360,7 @@ mod tests {
         }
     }
 
-    /// What an edge does once a second.
+    /// Performs the once-a-second sync with the region cache.
     async fn sync_region(rates: &RateLimits, region: &InProcess) {
         let taken = rates.regional.taken();
         let charges: Vec<_> = taken.iter().filter_map(|taken| rates.charge(taken)).collect();
@@ -372,27 +371,31 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_user_who_spreads_over_edges_has_no_more_than_at_one_in_the_long_run() {
+    async fn the_sustained_rate_is_shared_across_edges() {
         let (region, world) = (InProcess::default(), World::default_world());
         let edges = [(); 6].map(|()| RateLimits::new(&world));
         for rates in &edges {
             rates.regional.set_alone(false);
-            // None of them has a reason of its own to refuse more.
+            // No edge reaches its local limit.
             assert_eq!(taken(rates, "ann", RequestKind::Send, 50), 50);
             sync_region(rates, &region).await;
         }
         assert_eq!(
             taken(&edges[0], "ann", RequestKind::Send, 1),
             1,
-            "it was told before the others"
+            "this edge synced before the others"
         );
         sync_region(&edges[0], &region).await;
         for rates in [&edges[0], &edges[5]] {
             let refused = rates.take(&actor("ann"), RequestKind::Send).unwrap_err();
             assert_eq!(refused.code, ErrorCode::RateLimited);
-            assert_eq!(taken(rates, "bob", RequestKind::Send, 50), 50, "others are not held up");
+            assert_eq!(
+                taken(rates, "bob", RequestKind::Send, 50),
+                50,
+                "other users are not affected"
+            );
         }
         edges[0].regional.set_alone(true);
-        assert_eq!(taken(&edges[0], "ann", RequestKind::Send, 1), 1, "the others are gone");
+        assert_eq!(taken(&edges[0], "ann", RequestKind::Send, 1), 1, "the other edges are gone");
     }
 }

@@ -1,5 +1,5 @@
-//! May this edge serve this tenant? One place for streams and for HTTP. The rule is the world's;
-//! here a refusal leaves its evidence and gets its alternatives.
+//! Enforces data residency for streams and HTTP requests. `topology` decides which edges may serve
+//! a tenant; this module logs each rejection as evidence and lists the alternative edges.
 
 use wire::{ErrorCode, RegionId, TenantId};
 
@@ -8,7 +8,7 @@ use crate::env::Env;
 use crate::problem::Refused;
 
 /// # Errors
-/// `wrong_zone`, with the edges that may.
+/// `wrong_zone`, with the edges that may serve the tenant.
 pub(crate) fn check(env: &Env, endpoint: Endpoint, tenant: &TenantId) -> Result<(), Refused> {
     let Some(zone) = env.world.zone_of(tenant) else {
         return Err(Refused::new(ErrorCode::Forbidden, "tenant not served here"));
@@ -27,13 +27,13 @@ pub(crate) fn check(env: &Env, endpoint: Endpoint, tenant: &TenantId) -> Result<
         region = %env.region_name,
         edge = %env.node,
         endpoint = ?endpoint,
-        "an edge outside the zone was asked to serve it"
+        "rejected a request at an edge outside the tenant's zone"
     );
     let refused = Refused::new(ErrorCode::WrongZone, "this edge may not serve the tenant's zone");
     Err(refused.alternatives(urls(env, &alternatives)))
 }
 
-/// Other edges that may serve the tenant, nearest first.
+/// Returns the URLs of other edges that may serve the tenant, nearest first.
 pub(crate) fn alternatives(env: &Env, tenant: &TenantId) -> Vec<String> {
     let Some(zone) = env.world.zone_of(tenant) else { return Vec::new() };
     let regions: Vec<RegionId> = env.world.regions.iter().map(|region| region.id).collect();

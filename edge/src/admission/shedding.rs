@@ -1,17 +1,16 @@
-//! What this edge leaves undone while it is late with its work. The rule is
-//! [`limits::overload`].
+//! Load shedding, driven by [`limits::overload`].
 //!
-//! The measure is how long a task that is due waits until it runs. The frames of all clients wait as
-//! long. What is shed is dropped, put off, or refused with `overloaded`:
+//! The load signal is the scheduling delay of a ready task, which every client frame also
+//! experiences. Shed work is dropped, deferred, or rejected with `overloaded`:
 //!
-//! | work | while it is shed |
+//! | work | effect of shedding |
 //! |---|---|
-//! | typing | dropped, from clients and to them |
-//! | presence | told later, all at once |
-//! | receipts | those of clients wait here, and only the last of each goes on; to clients they are dropped |
-//! | reads | pages, inboxes and searches over HTTP are refused. Sessions that catch up are served |
-//! | connections | new sessions are refused, each with a time to come again |
-//! | messages | each counts as many as a user may send in a second |
+//! | typing | dropped in both directions |
+//! | presence | sent later as one snapshot |
+//! | receipts | inbound ones are coalesced and deferred; outbound ones are dropped |
+//! | reads | HTTP requests for history, inboxes and searches are rejected; backfills continue |
+//! | connections | new sessions are rejected with a retry delay |
+//! | messages | each costs a full second of its user's quota |
 
 pub(crate) mod monitor;
 
@@ -21,14 +20,13 @@ use limits::overload::Work;
 use wire::ErrorCode;
 use wire::command::Refusal;
 
-/// Whoever is refused comes again after the first of these, or later, up to the second: not all of
-/// them together.
+/// The range of the random retry delay, which keeps rejected clients from retrying together.
 const RETRY_MS: (u64, u64) = (1_000, 3_000);
 
-/// What is shed now.
+/// The kinds of work that are currently shed.
 #[derive(Default)]
 pub(crate) struct Shedding {
-    /// So many of [`Work::ALL`].
+    /// The length of the shed prefix of [`Work::ALL`].
     shed: AtomicUsize,
 }
 
@@ -41,10 +39,10 @@ impl Shedding {
         self.shed().contains(&work)
     }
 
-    /// Lets work pass that is not shed.
+    /// Admits work unless its kind is shed.
     ///
     /// # Errors
-    /// `overloaded`, with a time to come again.
+    /// `overloaded`, with a retry delay.
     pub(crate) fn admit(&self, work: Work) -> Result<(), Refusal> {
         if self.sheds(work) {
             return Err(refused(rand::random_range(RETRY_MS.0..RETRY_MS.1)));
@@ -53,9 +51,9 @@ impl Shedding {
     }
 }
 
-/// The answer to work that is shed.
+/// Builds an `overloaded` error and counts it.
 pub(crate) fn refused(retry_after_ms: u64) -> Refusal {
     metrics::counter!("hearth_edge_overloaded_total").increment(1);
-    let refusal = Refusal::new(ErrorCode::Overloaded, "this edge is late with its work; wait");
+    let refusal = Refusal::new(ErrorCode::Overloaded, "this edge is overloaded; retry later");
     Refusal { retry_after_ms: Some(retry_after_ms), ..refusal }
 }

@@ -1,4 +1,5 @@
-//! `POST /v1/bots`: the service makes the bot. The edge adds its token, since only edges hold the key.
+//! `POST /v1/bots`: the service creates the bot, and the edge adds its token because only edges
+//! hold the signing key.
 
 use serde::Deserialize as _;
 use serde_json::{Map, Value};
@@ -7,7 +8,7 @@ use wire::{TenantId, UserId};
 
 use crate::shared::Shared;
 
-/// None when the reply names no user.
+/// Adds a token to the service's reply. Returns `None` if the reply has no user ID.
 pub(super) fn with_token(shared: &Shared, tenant: &TenantId, reply: &[u8]) -> Option<Vec<u8>> {
     let mut bot: Map<String, Value> = serde_json::from_slice(reply).ok()?;
     let user = UserId::deserialize(bot.get("user_id")?).ok()?;

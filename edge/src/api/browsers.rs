@@ -1,5 +1,4 @@
-//! What every request must be, whatever it asks: one host, as RFC 9112 wants it, and, from a
-//! browser, an origin that may read the answer (CORS).
+//! Middleware for every request: `Host` header validation (RFC 9112) and CORS.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,10 +15,10 @@ use crate::extract::allows_origin;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// A browser remembers so long what it may send.
+/// The cache lifetime of a preflight response.
 const PREFLIGHT_AGE: Duration = Duration::from_secs(3_600);
 
-/// Answers preflights on every path, and puts the headers on every answer.
+/// Handles preflight requests on every path and adds CORS headers to every response.
 pub(super) fn cors(shared: &Arc<Shared>) -> CorsLayer {
     let origins = shared.origins.clone();
     let methods =
@@ -32,7 +31,8 @@ pub(super) fn cors(shared: &Arc<Shared>) -> CorsLayer {
         .max_age(PREFLIGHT_AGE)
 }
 
-/// Refuses a request of HTTP/1.1 without exactly one host, and any with two.
+/// Rejects a request with an invalid or repeated `Host` header, and an HTTP/1.1 request without
+/// one.
 pub(super) async fn require_single_host(request: Request, next: Next) -> Response {
     let mut hosts = request.headers().get_all(HOST).iter();
     let is_valid = match (hosts.next(), hosts.next()) {
@@ -43,7 +43,10 @@ pub(super) async fn require_single_host(request: Request, next: Next) -> Respons
     if is_valid {
         return next.run(request).await;
     }
-    Refused::bad_request("a request names its host once (RFC 9112, section 3.2)").into_response()
+    Refused::bad_request(
+        "a request must have exactly one valid Host header (RFC 9112, section 3.2)",
+    )
+    .into_response()
 }
 
 fn is_host(host: &HeaderValue) -> bool {
@@ -56,7 +59,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_is_a_name_or_a_number_perhaps_with_a_port() {
+    fn a_host_is_a_name_or_an_address_with_an_optional_port() {
         for (host, is_valid) in [
             ("", true),
             ("edge.example.org", true),

@@ -1,4 +1,4 @@
-//! `GET /v1/conversations/{id}/changes`: what a `sync` by `ver` brings, page by page.
+//! `GET /v1/conversations/{id}/changes`: the paginated equivalent of a `sync` by `ver`.
 
 use std::sync::Arc;
 
@@ -17,14 +17,13 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// Which changes.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ChangesParams {
     #[serde(default)]
     after_ver: u64,
     limit: Option<u16>,
-    /// No answer is older than this.
+    /// The minimum conversation version that the response must reflect.
     #[serde(default)]
     at_least_ver: u64,
 }
@@ -39,7 +38,7 @@ pub(crate) async fn changes(
     let reservation = page::reserve(&shared, &user.actor, PAGE_BYTES).await?;
     let query = Query::Changes { after_ver, limit };
     let reader = user.actor.user.clone();
-    // Who has seen more than a replica is answered by the home.
+    // If the client has seen more than the replica has, the home serves the read.
     let as_of = at_least_ver.max(after_ver);
     let Answer::Changes { changes, head_ver } =
         shared.dispatcher.read(id, user.actor, query, as_of).await?
@@ -47,7 +46,7 @@ pub(crate) async fn changes(
         return Err(internal().into());
     };
     page::check_ver(head_ver, at_least_ver)?;
-    // Of some changes clients are not told: the page covers them all the same.
+    // Some changes are invisible to clients, but the page's `ver` still covers them.
     let ver = changes.last().map_or(head_ver, |delivery| delivery.change.ver);
     let seen = |delivery: Delivery| {
         let event = shared.dispatcher.encoder.encode(delivery);

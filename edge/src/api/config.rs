@@ -1,4 +1,4 @@
-//! What is asked before there is a token: `GET /v1/config`, and in a local mesh `POST /v1/dev/token`.
+//! The unauthenticated endpoints: `GET /v1/config` and, in a local mesh, `POST /v1/dev/token`.
 
 use std::sync::Arc;
 
@@ -21,10 +21,10 @@ use crate::extract::{Json, NoParams, Parameters, user_id};
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// A development token is good for so long, seconds.
+/// The lifetime of a development token, in seconds.
 const DEV_TOKEN_S: u64 = 3_600;
 
-/// What clients may offer their users, once every node has the feature beside it.
+/// The client features that are advertised once every node supports the protocol feature.
 const FEATURES: [(Feature, &[&str]); 6] = [
     (Feature::Amendments, &["edits", "reactions"]),
     (Feature::Signals, &["typing", "receipts"]),
@@ -34,7 +34,7 @@ const FEATURES: [(Feature, &[&str]); 6] = [
     (Feature::Channels, &["channels"]),
 ];
 
-/// Where the edges are. Anybody may know: whom they serve, they decide by the token.
+/// `GET /v1/config`. The list of edges is public, because each edge checks tokens itself.
 pub(super) async fn config(
     State(shared): State<Arc<Shared>>,
     uri: Uri,
@@ -62,7 +62,7 @@ pub(super) async fn config(
     }))
 }
 
-/// A token for any user, for whoever is on this machine.
+/// `POST /v1/dev/token`: issues a token for any user to a loopback client.
 pub(super) async fn dev_token(
     State(shared): State<Arc<Shared>>,
     local: Option<Extension<FromLoopback>>,
@@ -71,9 +71,12 @@ pub(super) async fn dev_token(
     let (Some(issuer), Some(_)) = (&shared.auth.dev_login, local) else {
         return Err(Refused::new(ErrorCode::NotFound, "no such path"));
     };
-    // Any page that is open in a browser here comes from this machine, too.
+    // Requests from any web page open in a local browser also arrive over loopback.
     if !request.headers().get(ORIGIN).is_none_or(is_local_origin) {
-        return Err(Refused::new(ErrorCode::Forbidden, "only for pages of this machine"));
+        return Err(Refused::new(
+            ErrorCode::Forbidden,
+            "only pages served from localhost may request a development token",
+        ));
     }
     Parameters::<NoParams>::of(request.uri())?;
     let DevTokenRequest { user, tenant, roles } = Json::from_request(request, &shared).await?.0;

@@ -1,4 +1,4 @@
-//! Conversations and groups: open, create, look at, change who is in.
+//! Opening and creating conversations, viewing groups and changing their members.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// How long a new conversation waits for the count of those before it.
+/// Timeout for counting a user's conversations before a new one is created.
 const COUNT_TIMEOUT: Duration = Duration::from_secs(1);
 const VIEW: Query = Query::View { members_after: None };
 
@@ -43,13 +43,13 @@ pub(crate) async fn open(
 ) -> Result<Response, Refused> {
     if request.kind != ConversationKind::Direct {
         return Err(Refused::bad_request(
-            "only direct conversations are opened; groups are created",
+            "kind must be direct; create groups with POST /v1/groups",
         ));
     }
     let with = user_id(&request.user_id)?;
     let id = shared.env.world.direct_id(&user.actor.tenant, &user.actor.user, &with);
     let id = id.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"))?;
-    // One that is there already counts against no limit.
+    // An existing conversation does not count against any limit.
     match shared.route.query(id, Some(user.actor.clone()), VIEW).await {
         Err(refusal) if refusal.code == ErrorCode::NotFound => {}
         existing => return Ok(JsonResponse(group(&shared, existing)?.0).into_response()),
@@ -96,21 +96,21 @@ pub(crate) async fn create_group(
     Ok((StatusCode::CREATED, JsonResponse(group(&shared, answer)?.0)))
 }
 
-/// Whether a conversation of this kind may be created now.
+/// Checks that a conversation of this kind can be created.
 fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
     if !kind.has_roles() {
-        return Err(Refused::bad_request("kind is neither group nor channel"));
+        return Err(Refused::bad_request("kind must be group or channel"));
     }
-    // An older node could not read the log that holds it.
+    // An older node could not read a log that contains a channel.
     if kind == ConversationKind::Channel && shared.env.mesh.lacking(Feature::Channels).is_some() {
         return Err(version::lacking(Feature::Channels).into());
     }
     Ok(())
 }
 
-/// Whether a user may open one more conversation. Their own stream counts those that they are in:
-/// whoever else adds them to one is not refused. Those that are being opened at this moment are not
-/// counted yet.
+/// Checks that a user may open another conversation. The count comes from the user's own stream and
+/// excludes conversations that are still being created. The quota does not stop others from adding
+/// the user.
 pub(super) async fn check_conversation_quota(
     shared: &Shared,
     actor: &Actor,
@@ -122,15 +122,15 @@ pub(super) async fn check_conversation_quota(
     let count = shared.route.query(own, Some(actor.clone()), Query::ConversationCount);
     match tokio::time::timeout(COUNT_TIMEOUT, count).await {
         Ok(Ok(Answer::ConversationCount(count))) if count >= u32::from(most) => {
-            let message = format!("you are in {count} conversations, and {most} is the limit");
+            let message = format!("you are in {count} conversations; the limit is {most}");
             Err(Refused::new(ErrorCode::QuotaExceeded, message))
         }
-        // Where nobody can count now, nobody is refused.
+        // Fail open if the count is unavailable.
         Ok(Ok(_) | Err(_)) | Err(_) => Ok(()),
     }
 }
 
-/// Counts the users whom somebody adds.
+/// Charges the added members to the user's rate limit.
 pub(super) fn charge_added_members(
     shared: &Shared,
     user: &User,
@@ -140,7 +140,8 @@ pub(super) fn charge_added_members(
     Ok(shared.admission.rates.take(&user.actor, RequestKind::Members(count))?)
 }
 
-/// Where a new group lives: as asked, or as the world says.
+/// Returns the home region of a new group: the requested one, or the tenant's default for this
+/// edge.
 fn home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionId, Refused> {
     let tenant = &user.actor.tenant;
     let Some(requested) = requested else {
@@ -148,8 +149,7 @@ fn home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionI
         return home.ok_or_else(|| Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };
     let region = shared.env.world.region_by_name(requested);
-    let region =
-        region.ok_or_else(|| Refused::bad_request("home_region is no region of this world"))?;
+    let region = region.ok_or_else(|| Refused::bad_request("home_region is not a known region"))?;
     if shared.env.world.zone_of(tenant).is_some_and(|zone| zone.regions.contains(&region.id)) {
         return Ok(region.id);
     }
@@ -159,12 +159,11 @@ fn home(shared: &Shared, user: &User, requested: Option<&str>) -> Result<RegionI
         %tenant,
         region = %region.name,
         edge = %shared.env.node,
-        "a home outside the tenant's zone was asked for"
+        "rejected a home region outside the tenant's zone"
     );
     Err(Refused::new(ErrorCode::ResidencyDenied, "home_region is outside the tenant's zone"))
 }
 
-/// Which members.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct MembersPage {

@@ -1,5 +1,5 @@
-//! `GET /v1/devices` and `DELETE /v1/devices/{device_id}`: what the edges of this region know of a
-//! user's devices, and which of them are registered for push.
+//! `GET /v1/devices` and `DELETE /v1/devices/{device_id}`: a user's devices as known to this
+//! region, and their push registrations.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -23,14 +23,14 @@ use crate::extract::{PathParams, User};
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// Redis may be back by then.
+/// Retry delay while the region cache is unavailable.
 const RETRY_MS: u64 = 2_000;
 
 #[derive(Serialize, Deserialize)]
 struct Device {
     #[serde(flatten)]
     view: DeviceView,
-    /// The provider of its registration.
+    /// The push provider, if the device is registered.
     push: Option<String>,
 }
 
@@ -41,7 +41,8 @@ pub(crate) async fn list(
     let (state, user) = region_state(&shared, &actor)?;
     shared.region.flush().await;
     let known = state.devices(&user).await.map_err(|_: Unavailable| unavailable())?;
-    // A registered device is listed even without a session here: its user must be able to remove it.
+    // List registered devices even without a session in this region, so that the user can remove
+    // them.
     let mut devices: Vec<Device> = match call_push(&shared, &actor, "devices", Vec::new()).await? {
         Some(registered) => serde_json::from_slice(&registered).map_err(|_| unavailable())?,
         None => Vec::new(),
@@ -58,8 +59,8 @@ pub(crate) async fn list(
     Ok(JsonResponse(json!({"devices": devices})))
 }
 
-/// Ends the device's sessions at every edge of the region, and drops its push registration. Its token
-/// stays good. When the answer is an error a part may be done; to ask again does no harm.
+/// Ends the device's sessions at every edge of the region and deletes its push registration. Its
+/// token remains valid. An error may leave the removal incomplete; retrying is safe.
 pub(crate) async fn remove(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -67,7 +68,7 @@ pub(crate) async fn remove(
 ) -> Result<StatusCode, Refused> {
     let device = DeviceId::new(device).map_err(|error| Refused::bad_request(error.to_string()))?;
     let (state, user) = region_state(&shared, &actor)?;
-    // A session that has just begun is found, too.
+    // Publish new sessions first, so that they are found too.
     shared.region.flush().await;
     let removed = async {
         state.forget_device(&user, &device).await?;
@@ -89,7 +90,7 @@ pub(crate) async fn remove(
     removed.map_err(|_: Unavailable| unavailable())
 }
 
-/// The body of the push service's answer; none where no node runs that service.
+/// Calls the push service and returns the response body, or `None` if no node runs the service.
 async fn call_push(
     shared: &Shared,
     actor: &Actor,
@@ -116,6 +117,6 @@ fn region_state(shared: &Shared, actor: &Actor) -> Result<(Arc<dyn SoftState>, U
 }
 
 fn unavailable() -> Refused {
-    let detail = "the region cannot say now which devices there are";
+    let detail = "the device list is temporarily unavailable";
     Refused::new(ErrorCode::Overloaded, detail).retry_after_ms(RETRY_MS)
 }

@@ -1,5 +1,5 @@
-//! Passes an HTTP request on to a service. The edge checks token, zone, rate and pace; it knows
-//! nothing of what the request means, and keeps nothing of it.
+//! Forwards an HTTP request to a service. The edge checks the token, zone, rate limit and minimum
+//! data rate, but neither interprets nor stores the request.
 
 use std::sync::Arc;
 
@@ -23,17 +23,17 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// The request headers that a service sees.
+/// The request headers that are forwarded.
 const HEADERS: [&str; 5] =
     ["content-length", "content-range", "content-type", "idempotency-key", "range"];
 
-/// The longest reply that does not stream.
+/// Maximum size of a reply that is not streamed.
 const REPLY_BYTES_MAX: usize = 8 * 1024 * 1024;
 
-/// Turns the body of a service's reply into the client's. None: it is malformed.
+/// Transforms the body of a service's reply. Returns `None` if the body is malformed.
 type Rewrite = fn(&Shared, &TenantId, &[u8]) -> Option<Vec<u8>>;
 
-/// The handler of a route that a service answers.
+/// The handler for a route that a service implements.
 #[derive(Clone, Copy)]
 pub(super) struct Forward {
     service: &'static str,
@@ -48,18 +48,18 @@ pub(super) fn forward(service: &'static str, operation: &'static str) -> Forward
 }
 
 impl Forward {
-    /// The first parameter of the path is a [locator](wire::service::locator), which the service
-    /// checks.
+    /// Skips token authentication. The first path parameter is a [locator](wire::service::locator),
+    /// which the service verifies.
     pub(super) fn without_token(self) -> Self {
         Self { has_token: false, ..self }
     }
 
-    /// Bodies pass through as they come, and the service limits their size.
+    /// Streams bodies in both directions. The service limits their size.
     pub(super) fn streaming(self) -> Self {
         Self { is_streaming: true, ..self }
     }
 
-    /// The edge adds to the reply what only it can make.
+    /// Transforms the reply before it is sent to the client.
     pub(super) fn rewritten(self, rewrite: Rewrite) -> Self {
         Self { rewrite: Some(rewrite), ..self }
     }
@@ -92,7 +92,7 @@ impl Forward {
 
     async fn admit(self, parts: &mut Parts, shared: &Arc<Shared>) -> Result<CallHead, Refused> {
         let path = Path::<Vec<String>>::from_request_parts(parts, shared).await;
-        let Path(path) = path.map_err(|_| Refused::bad_request("a path that cannot be read"))?;
+        let Path(path) = path.map_err(|_| Refused::bad_request("invalid path parameter"))?;
         let (tenant, region, caller) = if self.has_token {
             let claims =
                 authenticate(shared, Endpoint::Api, &parts.headers, &parts.extensions).await?;
@@ -130,7 +130,7 @@ impl Handler<(), Arc<Shared>> for Forward {
     }
 }
 
-/// Fails when the client sends too slowly.
+/// Wraps a body in a stream that fails if the client sends too slowly.
 fn with_min_rate(body: axum::body::Body, min_rate: MinRate) -> Body {
     let start = (body.into_data_stream(), ReadProgress::begin());
     let chunks = stream::try_unfold(start, move |(mut chunks, mut progress)| async move {
@@ -140,9 +140,10 @@ fn with_min_rate(body: axum::body::Body, min_rate: MinRate) -> Body {
                 progress.note(chunk.len());
                 Ok(Some((chunk, (chunks, progress))))
             }
-            Ok(Some(Err(_))) | Err(_) => {
-                Err(Refusal::new(ErrorCode::BadRequest, "the body broke off, or came too slowly"))
-            }
+            Ok(Some(Err(_))) | Err(_) => Err(Refusal::new(
+                ErrorCode::BadRequest,
+                "the request body was truncated or timed out",
+            )),
         }
     });
     chunks.boxed()

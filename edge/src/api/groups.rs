@@ -1,4 +1,4 @@
-//! What the members of a conversation agree on, what they pin, and how they leave it.
+//! Group settings, pinned messages, and leaving a group.
 
 use std::sync::Arc;
 
@@ -49,7 +49,7 @@ pub(crate) async fn pin(
     set_pin(&shared, user, (&id, &seq), true).await
 }
 
-/// `DELETE` of the same.
+/// `DELETE /v1/conversations/{id}/pins/{seq}`
 pub(crate) async fn unpin(
     State(shared): State<Arc<Shared>>,
     user: User,

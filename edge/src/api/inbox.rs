@@ -1,4 +1,5 @@
-//! `GET /v1/inbox`: the user's conversations, the one last active first, from their own stream.
+//! `GET /v1/inbox`: the user's conversations, most recently active first, read from the user's own
+//! stream.
 
 use std::fmt;
 use std::str::FromStr;
@@ -19,7 +20,6 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// Which conversations.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PageParams {
@@ -41,7 +41,7 @@ pub(crate) async fn inbox(
         Some(Cursor::Id(after)) => read(Query::Inbox { after: Some(after), limit }).await,
         Some(Cursor::Position(after)) => read(Query::Recent { after: Some(after), limit }).await,
         None => match read(Query::Recent { after: None, limit }).await {
-            // An owner of an older version knows the order of ids only.
+            // Older owners only support ordering by ID.
             Err(refusal) if refusal.code == ErrorCode::UnknownType => {
                 read(Query::Inbox { after: None, limit }).await
             }
@@ -60,14 +60,14 @@ pub(crate) async fn inbox(
     Ok(JsonResponse(InboxResponse { conversations, next: next.map(|next| next.to_string()) }))
 }
 
-/// A cursor begins so where a page ends among the pinned conversations.
+/// The prefix of a cursor that points among the pinned conversations.
 const PINNED: &str = "p";
 
-/// Where a page begins, as a text that clients do not look into.
+/// The start of a page. Its text form is opaque to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cursor {
     Position(InboxPlace),
-    /// In an inbox in the order of ids.
+    /// A position in an inbox that is ordered by ID.
     Id(ConversationId),
 }
 
@@ -87,7 +87,7 @@ impl FromStr for Cursor {
     type Err = Refused;
 
     fn from_str(text: &str) -> Result<Self, Refused> {
-        let unknown = "cursor is not one that this API gave";
+        let unknown = "invalid cursor";
         let id = |text: &str| {
             text.parse().map_err(|_| match extract::looks_like_an_id(text) {
                 true => Refused::new(ErrorCode::NotFound, unknown),

@@ -1,5 +1,5 @@
-//! Invite links. A code names its conversation, so it is as good at every edge of the tenant's zone,
-//! and needs no table. Whoever has no good one learns nothing: the answer is always `not_found`.
+//! Invite links. A code contains its conversation ID, so it works at every edge of the tenant's
+//! zone without a lookup table. Every invalid code yields `not_found`, which reveals nothing.
 
 use std::sync::Arc;
 
@@ -80,7 +80,7 @@ pub(crate) async fn revoke_all(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// A text that is no code is answered like a code that is worth nothing.
+/// Parses an invite code. A malformed code gets the same error as an unknown one.
 fn parse(shared: &Shared, user: &User, text: &str) -> Result<InviteCode, Refused> {
     let code = text.parse::<InviteCode>().ok();
     let code = code.filter(|code| {

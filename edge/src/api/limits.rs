@@ -1,4 +1,4 @@
-//! `GET /v1/limits`: what the caller may ask.
+//! `GET /v1/limits`: the limits that apply to the caller.
 
 use std::sync::Arc;
 

@@ -1,4 +1,4 @@
-//! Messages: a page of history, and one more; what is changed of one.
+//! Reading history, and sending, editing, deleting and reacting to messages.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -21,17 +21,16 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// What a page of history weighs at most, about: an answer of a home, as JSON.
+/// The approximate maximum size of a history page: one mesh frame, expanded to JSON.
 pub(super) const PAGE_BYTES: usize = limits::MESH_FRAME_BYTES * 2;
 
-/// Which messages.
 #[derive(Clone, Copy, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PageParams {
     before: Option<u64>,
     after: Option<u64>,
     limit: Option<u16>,
-    /// No answer is older than this.
+    /// The minimum conversation version that the response must reflect.
     #[serde(default)]
     at_least_ver: u64,
 }
@@ -68,7 +67,7 @@ async fn read(
     query: impl FnOnce(u16) -> Query,
 ) -> Result<Response, Refused> {
     if before.is_some() && after.is_some() {
-        return Err(Refused::bad_request("either before or after, not both"));
+        return Err(Refused::bad_request("before and after are mutually exclusive"));
     }
     let limit = extract::limit(limit, limits::HISTORY_PAGE_DEFAULT, limits::HISTORY_PAGE_MAX)?;
     let reservation = page::reserve(shared, &user.actor, PAGE_BYTES).await?;
@@ -118,7 +117,7 @@ pub(crate) async fn send(
     ))
 }
 
-/// The caller's own name for a change that has no body.
+/// The idempotency key of a change that has no request body.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct IdempotencyParams {
@@ -163,7 +162,7 @@ pub(crate) async fn react(
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
 }
 
-/// `DELETE` of the same.
+/// `DELETE /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
 pub(crate) async fn unreact(
     State(shared): State<Arc<Shared>>,
     UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
@@ -175,7 +174,8 @@ pub(crate) async fn unreact(
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, reaction).await
 }
 
-/// One that was not given is drawn: the change can be repeated, and is then the same or refused.
+/// Validates the idempotency key, or generates a random one. Without a key, repeating the change
+/// either has the same result or is rejected.
 fn name(given: Option<String>) -> Result<ClientMsgId, Refused> {
     let name = given.unwrap_or_else(|| format!("h-{:032x}", rand::random::<u128>()));
     ClientMsgId::new(name).map_err(|error| Refused::bad_request(error.to_string()))

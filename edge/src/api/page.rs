@@ -1,5 +1,5 @@
-//! Answers that may be large: their memory is held before a home is asked, and until the client has
-//! taken them.
+//! Large responses. Their memory is reserved before the shard owner is queried, and held until the
+//! client has received them.
 
 use axum::body::Body;
 use axum::response::Response;
@@ -15,15 +15,15 @@ use crate::admission::page_memory::Reservation;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// Encoded in one piece.
+/// Bytes encoded before yielding to other tasks.
 const SLICE_BYTES: usize = 64 * 1024;
-/// The ids and field names of a message, about.
+/// The approximate size of a message's IDs and field names.
 const ENVELOPE_BYTES: usize = 400;
 
-/// Waits for memory for an answer of at most so many bytes.
+/// Waits for memory for a response of up to `bytes`.
 ///
 /// # Errors
-/// `overloaded` when there is none in time, or pages are shed.
+/// `overloaded` if the wait times out or reads are shed.
 pub(super) async fn reserve(
     shared: &Shared,
     actor: &Actor,
@@ -35,13 +35,13 @@ pub(super) async fn reserve(
         tokio::time::timeout(shared.env.limits.page_wait, reservation).await.ok().flatten();
     reservation.ok_or_else(|| {
         metrics::counter!("hearth_edge_page_memory_full_total").increment(1);
-        let detail = "too many pages of history at once; wait";
+        let detail = "too many concurrent history requests; retry later";
         Refused::new(ErrorCode::Overloaded, detail).retry_after_ms(1_000)
     })
 }
 
-/// The answer: `empty`, whose first field is an empty list, with `items` in that list. `bytes` is
-/// about what they weigh. Other tasks run between two slices of it.
+/// Encodes `empty` with `items` inserted into its first field, which must be an empty list. `bytes`
+/// is the estimated size of the items. Yields to other tasks between slices.
 pub(super) async fn respond(
     reservation: Reservation,
     empty: impl Serialize,
@@ -61,7 +61,7 @@ async fn encode(
 ) -> Vec<u8> {
     const PLAIN: &str = "plain data in memory always serializes";
     let empty = serde_json::to_string(&empty).expect(PLAIN);
-    let (head, tail) = empty.split_at(empty.find("[]").expect("the answer has a list") + 1);
+    let (head, tail) = empty.split_at(empty.find("[]").expect("the response contains a list") + 1);
     let (mut json, mut sliced) = (Vec::with_capacity(bytes), 0);
     json.extend(head.bytes());
     for item in items {
@@ -78,16 +78,16 @@ async fn encode(
     json
 }
 
-/// What a change weighs as JSON, about.
+/// Estimates the size of a change as JSON.
 pub(super) fn json_size(change: &Recorded) -> usize {
     change.bytes().len() + ENVELOPE_BYTES
 }
 
-/// Refuses an answer that is older than the client wants. The home has given it, so none is newer.
+/// Rejects a response that is older than the client requires. The response came from the home, so
+/// no newer version exists.
 pub(super) fn check_ver(head_ver: u64, at_least_ver: u64) -> Result<(), Refused> {
     if head_ver < at_least_ver {
-        let detail =
-            format!("the conversation stands at ver {head_ver}; read it without at_least_ver");
+        let detail = format!("the conversation is at ver {head_ver}; retry without at_least_ver");
         return Err(Refused::new(ErrorCode::Conflict, detail));
     }
     Ok(())
@@ -101,7 +101,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn only_a_large_page_is_encoded_in_slices_and_each_reads_as_a_whole() {
+    async fn only_a_large_page_yields_and_every_page_is_valid_json() {
         for count in [0, 1, 3] {
             let items = vec!["[]".repeat(SLICE_BYTES / 3); count];
             let page = || encode(json!({"items": [], "more": true}), items.iter(), 0);

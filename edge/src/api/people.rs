@@ -1,5 +1,5 @@
-//! Users: what they say of themselves, whom they block, what they want of their conversations. All of
-//! it is asked of their own streams.
+//! User profiles, blocks and per-conversation settings, all of which are stored in each user's own
+//! stream.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,13 +25,12 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// Profiles read at once for one request.
+/// Maximum number of concurrent profile reads for one request.
 const CONCURRENT_READS: usize = 32;
-/// A home that takes longer to show a profile of many is not waited for.
+/// Timeout for each profile of a batch request. Late profiles are omitted.
 const PROFILE_TIMEOUT: Duration = Duration::from_secs(5);
-/// Pause before a stream is asked again that does not know of a conversation yet.
+/// Delay between retries while the user's stream has not yet recorded a join.
 const JOIN_BACKOFF: Duration = Duration::from_millis(100);
-/// So often it is asked again.
 const JOIN_RETRIES: usize = 50;
 
 fn own_stream(shared: &Shared, actor: &Actor) -> Result<ConversationId, Refused> {
@@ -84,8 +83,8 @@ pub(crate) async fn change_me(
     }
 }
 
-/// `GET /v1/users/{id}`. It does not tell whether there is such a user: who has said nothing of
-/// themself looks like one of whom nobody has heard.
+/// `GET /v1/users/{id}`. An unknown user looks like a user with an empty profile, so the response
+/// does not reveal whether the user exists.
 pub(crate) async fn user(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -96,7 +95,6 @@ pub(crate) async fn user(
     Ok(JsonResponse(UserPayload::new(&user, &person.profile)))
 }
 
-/// Which users.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct UsersParams {
@@ -113,7 +111,7 @@ pub(crate) async fn users(
         (Some(ids), None) => ids.split(',').map(user_id).collect::<Result<Vec<UserId>, _>>()?,
         (None, Some(begins)) => find(&shared, &actor, &begins).await?,
         (None, None) | (Some(_), Some(_)) => {
-            return Err(Refused::bad_request("either ids or query"));
+            return Err(Refused::bad_request("exactly one of ids and query is required"));
         }
     };
     if ids.len() > USERS_PER_REQUEST {
@@ -124,7 +122,7 @@ pub(crate) async fn users(
         let person = tokio::time::timeout(PROFILE_TIMEOUT, person(&shared, &actor, user.clone()));
         match person.await {
             Ok(Ok(person)) => Ok(Some(UserPayload::new(&user, &person.profile))),
-            // Those of other homes are worth having all the same.
+            // Return the profiles from the other homes anyway.
             Ok(Err(refused)) if refused.code == ErrorCode::HomeUnavailable => Ok(None),
             Ok(Err(refused)) => Err(refused),
             Err(_) => Ok(None),
@@ -136,10 +134,13 @@ pub(crate) async fn users(
     Ok(JsonResponse(UsersResponse { users: users.into_iter().flatten().collect() }))
 }
 
-/// The people of the tenant whose name or id begins so.
+/// Searches the tenant's directory for users whose name or ID has the given prefix.
 async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<UserId>, Refused> {
     if !shared.env.world.tenancy(&actor.tenant).is_some_and(|tenancy| tenancy.directory) {
-        return Err(Refused::new(ErrorCode::Forbidden, "the directory of your tenant is off"));
+        return Err(Refused::new(
+            ErrorCode::Forbidden,
+            "the user directory is disabled for your tenant",
+        ));
     }
     if begins.len() > DISPLAY_NAME_BYTES {
         let message = format!("query: more than {DISPLAY_NAME_BYTES} bytes");
@@ -178,7 +179,7 @@ pub(crate) async fn block(
     set_blocked(&shared, actor, user_id(&user)?, true).await
 }
 
-/// `DELETE` of the same.
+/// `DELETE /v1/blocks/{user}`
 pub(crate) async fn unblock(
     State(shared): State<Arc<Shared>>,
     User { actor, .. }: User,
@@ -187,8 +188,9 @@ pub(crate) async fn unblock(
     set_blocked(&shared, actor, user_id(&user)?, false).await
 }
 
-/// The user's own stream tells the direct conversation of the two in any case. It is told from here
-/// too, so that it knows when the client is answered.
+/// Blocks or unblocks a user. The user's own stream eventually notifies their direct conversation.
+/// The edge also notifies it directly, so that the block is in effect when the client gets the
+/// response.
 async fn set_blocked(
     shared: &Arc<Shared>,
     actor: Actor,
@@ -210,8 +212,8 @@ async fn set_blocked(
     Ok(StatusCode::NO_CONTENT)
 }
 
-/// Others may still be shown when a user was last there who has no session that follows their
-/// stream.
+/// Updates presence directly. A user without a session does not follow their own stream, but others
+/// may still see their last-seen time.
 fn update_presence_privacy(shared: &Shared, actor: &Actor, person: &PersonView) {
     if let Some(private) = &person.private {
         shared.presences.update_privacy(actor, people::privacy(private));
@@ -234,7 +236,7 @@ pub(crate) async fn configure(
             Ok(Answer::Configured(settings)) => return Ok(JsonResponse(settings.into())),
             Ok(_) => return Err(internal().into()),
             Err(refusal) if refusal.code == ErrorCode::NotAMember => {
-                // Their stream is told a moment after they have joined.
+                // The user's stream learns of a join shortly after it happens.
                 is_member(&shared, &user.actor, conversation).await?;
                 retries.next().ok_or(refusal)?;
                 tokio::time::sleep(JOIN_BACKOFF).await;

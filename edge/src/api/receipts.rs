@@ -1,4 +1,4 @@
-//! `GET /v1/conversations/{id}/receipts`: how far the members are.
+//! `GET /v1/conversations/{id}/receipts`: the read and delivery positions of the members.
 
 use std::sync::Arc;
 
@@ -16,7 +16,6 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// Which message is asked about.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ReceiptsParams {
@@ -40,7 +39,7 @@ pub(crate) async fn receipts(
     let Answer::Receipts { mut members, mut read_count } = answer else {
         return Err(internal().into());
     };
-    // Whoever does not show what they read is not shown what others do.
+    // A user who hides their read receipts cannot see those of others.
     if !person.private.is_some_and(|private| private.settings.read_receipts) {
         for member in members.iter_mut().filter(|member| member.user_id != actor.user) {
             member.read_seq = None;

@@ -1,4 +1,4 @@
-//! The paths that services answer. Each names its service and the operation there.
+//! The routes that are forwarded to services, each with its service and operation.
 
 use std::sync::Arc;
 

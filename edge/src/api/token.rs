@@ -1,5 +1,5 @@
-//! `POST /v1/ws/token`: a token for one stream, for places where the identity token should not be
-//! shown.
+//! `POST /v1/ws/token`: issues a single-use stream token, for contexts where the identity token
+//! should not be exposed.
 
 use std::sync::Arc;
 
@@ -25,7 +25,7 @@ pub(crate) async fn stream_token(
         .map(DeviceId::new)
         .transpose()
         .map_err(|error| Refused::bad_request(error.to_string()))?;
-    // The checks of the upgrade: a browser cannot see why one was refused.
+    // Run the upgrade's checks here, because a browser cannot see why an upgrade was rejected.
     let actor = Actor { device: device.clone().or(user.actor.device), ..user.actor };
     shared.admission.check_session(&actor, shared.sessions.registry.len())?;
     shared.admission.shedding.admit(Work::Connections)?;

@@ -1,4 +1,4 @@
-//! The chat page at `/`, and its files. Anybody may load it: it holds nothing of any tenant.
+//! Serves the web client at `/`. Its files are public and contain no tenant data.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -14,7 +14,7 @@ use wire::ErrorCode;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// Answers every path that is no route.
+/// Handles every path that matches no route.
 pub(super) async fn file(
     State(shared): State<Arc<Shared>>,
     Parts { method, uri, headers, .. }: Parts,
@@ -25,7 +25,8 @@ pub(super) async fn file(
     Ok(file.ok_or_else(|| Refused::new(ErrorCode::NotFound, "no such path"))?.map(Body::from))
 }
 
-/// Where the page may connect: to each edge, and to each provider at which it signs users in.
+/// Returns the `connect-src` origins of the content security policy: every edge and every sign-in
+/// provider.
 fn connect_src(shared: &Shared) -> Vec<String> {
     let mut origins = BTreeSet::new();
     let edges =

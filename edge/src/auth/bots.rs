@@ -1,7 +1,7 @@
-//! Keeps deleted bots out. A bot's token lasts for years, so the edge asks the service `hooks`
-//! whether the bot still exists.
+//! Rejects deleted bots. A bot token is valid for years, so the edge checks with the `hooks`
+//! service that the bot still exists.
 //!
-//! Unlike the check of suspensions, this fails closed: an outage must not revive a leaked token.
+//! Unlike the suspension check, this check fails closed: an outage must not revive a leaked token.
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
@@ -20,21 +20,21 @@ use wire::{ErrorCode, TenantId, UserId};
 use crate::client::Session;
 use crate::outbox::Close;
 
-/// An answer counts so long before the service is asked again.
+/// The cache lifetime of a check's result.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
-/// While the service is silent, a confirmed bot is admitted so long. It covers a failover.
+/// How long a confirmed bot is admitted while the service is unavailable. This covers a failover.
 const GRACE: Duration = Duration::from_secs(300);
 const REVOKED: Close =
-    Close { code: close::TOKEN_EXPIRED, reason: "the bot's token no longer counts" };
+    Close { code: close::TOKEN_EXPIRED, reason: "the bot's token is no longer valid" };
 
-/// Its lock lets one request at a time ask the service.
+/// The lock allows one concurrent check per bot.
 type Entry = Arc<tokio::sync::Mutex<BotStatus>>;
 
 pub(crate) struct Bots {
     world: Arc<World>,
     mesh: Mesh,
-    /// Only a signed token adds an entry, so the tenants' lists of bots bound it.
+    /// Only a signed token adds an entry, so the number of bots bounds the map.
     known: Mutex<HashMap<(TenantId, UserId), Entry>>,
 }
 
@@ -51,7 +51,7 @@ impl Bots {
     }
 
     /// # Errors
-    /// `unauthenticated` for a deleted bot; `home_unavailable` when that cannot be ruled out.
+    /// `unauthenticated` if the bot was deleted, or `home_unavailable` if its status is unknown.
     pub(super) async fn check(&self, bot: &Actor) -> Result<(), Refusal> {
         let key = (bot.tenant.clone(), bot.user.clone());
         let entry = self
@@ -69,7 +69,7 @@ impl Bots {
         known.verdict(Instant::now())
     }
 
-    /// Closes a bot's session when its token would be refused. Ends with the session.
+    /// Closes a bot's session once its token would be rejected. Returns when the session ends.
     pub(super) async fn watch(self: Arc<Self>, session: Weak<Session>) {
         loop {
             sleep(CHECK_INTERVAL).await;
@@ -80,9 +80,10 @@ impl Bots {
         }
     }
 
-    /// None: the service does not answer.
+    /// Returns `None` if the service does not respond.
     async fn exists(&self, bot: &Actor) -> Option<bool> {
-        // Not as the bot: it could fill its own slots at the service, and live on the grace.
+        // Do not call as the bot: it could exhaust its own concurrency limit at the service and
+        // survive on the grace period.
         let path = vec![bot.user.to_string()];
         let head = CallHead { path, ..CallHead::new("hooks", "check_bot", bot.tenant.clone()) };
         let call = Box::pin(calls::call(&self.world, &self.mesh, head, calls::body(Bytes::new())));
@@ -107,7 +108,10 @@ impl BotStatus {
         } else if self.confirmed.is_some_and(|confirmed| now < confirmed + GRACE) {
             Ok(())
         } else {
-            Err(Refusal::new(ErrorCode::HomeUnavailable, "bots cannot be checked now; try again"))
+            Err(Refusal::new(
+                ErrorCode::HomeUnavailable,
+                "bot verification is temporarily unavailable; retry later",
+            ))
         }
     }
 }
@@ -117,7 +121,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn an_outage_admits_only_bots_that_were_confirmed_shortly_before() {
+    fn an_outage_admits_only_recently_confirmed_bots() {
         let (mut known, mut now) = (BotStatus::default(), Instant::now());
         for (exists, refusal) in [
             (None, Some(ErrorCode::HomeUnavailable)),

@@ -1,6 +1,6 @@
-//! Whose tokens this edge takes now. Operators change that by a reload, and identity providers by
-//! rotating their keys. One task for each discovered provider keeps its keys fresh, by the rules of
-//! [`auth::discovery`].
+//! The token issuers that this edge trusts. They change on a configuration reload and when an
+//! identity provider rotates its keys. One task per discovered provider refreshes its keys, on the
+//! schedule of [`auth::discovery`].
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -15,22 +15,21 @@ use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-/// Gets the document at a URL. It follows no redirect, and reads at most
+/// Fetches the document at a URL. It must not follow redirects or read more than
 /// [`auth::discovery::DOCUMENT_BYTES`].
 pub type Fetch = fn(String) -> BoxFuture<'static, Result<Document, FetchError>>;
 
-/// Why there is no document, for the log.
+/// The reason for a failed fetch, for logging.
 pub type FetchError = Box<dyn std::error::Error + Send + Sync>;
 
-/// What a provider has answered with 200.
+/// A successful response from an identity provider.
 pub struct Document {
-    /// Its JSON.
+    /// The JSON body.
     pub body: String,
-    /// That header; empty if there is none.
+    /// The `Cache-Control` header, or an empty string.
     pub cache_control: String,
 }
 
-/// See the module.
 pub(crate) struct Issuers {
     verifier: watch::Sender<Arc<Verifier>>,
     discovered: Mutex<BTreeMap<String, Arc<Provider>>>,
@@ -45,9 +44,9 @@ struct Provider {
     started: Instant,
     schedule: Mutex<Schedule>,
     metadata: Mutex<Option<(Metadata, Instant)>>,
-    /// Whoever sets it starts a fetch. The task clears it when that has ended.
+    /// Setting this starts a fetch. The task clears it when the fetch ends.
     is_fetching: watch::Sender<bool>,
-    /// By a reload.
+    /// Cancelled when a reload removes the issuer.
     removed: CancellationToken,
 }
 
@@ -63,12 +62,12 @@ impl Issuers {
         self.verifier.borrow().clone()
     }
 
-    /// Tells of each later change of issuers or keys.
+    /// Subscribes to changes of issuers or keys.
     pub(crate) fn changes(&self) -> watch::Receiver<Arc<Verifier>> {
         self.verifier.subscribe()
     }
 
-    /// Takes the issuers of a reload, and fetches their keys anew.
+    /// Replaces the issuers after a reload and refetches their keys.
     pub(crate) fn replace(&self, mut replacement: Arc<Verifier>) {
         self.verifier.send_modify(|verifier| {
             Arc::make_mut(&mut replacement).inherit_fetched(verifier);
@@ -77,7 +76,7 @@ impl Issuers {
         self.discover();
     }
 
-    /// Checks a token. If its key is unknown, waits for a fetch, [`WAIT`] at most. Cancel safe.
+    /// Verifies a token. If its key is unknown, waits up to [`WAIT`] for a fetch. Cancel safe.
     pub(crate) async fn verify(
         &self,
         token: &str,
@@ -93,7 +92,7 @@ impl Issuers {
         check(&self.verifier(), token, unix_ms())
     }
 
-    /// Where pages get the tokens of an issuer, if discovery has told.
+    /// Returns the origin of an issuer's token endpoint, if it has been discovered.
     pub(crate) fn token_origin(&self, issuer: &str) -> Option<String> {
         let provider = lock(&self.discovered).get(issuer)?.clone();
         origin(lock(&provider.metadata).as_ref()?.0.token_endpoint.as_ref()?)
@@ -130,7 +129,7 @@ impl Issuers {
 }
 
 impl Provider {
-    /// Waits for the fetch under way, or for a new one if the schedule allows it.
+    /// Waits for the fetch in progress, or starts one if the schedule allows it.
     async fn demand(&self) {
         if !*self.is_fetching.borrow() && lock(&self.schedule).demand(self.started.elapsed()) {
             self.is_fetching.send_replace(true);
@@ -148,17 +147,17 @@ impl Provider {
         }
     }
 
-    /// Returns the pause before the next time.
+    /// Fetches the keys and returns the delay until the next refresh.
     async fn refresh(&self, verifier: &watch::Sender<Arc<Verifier>>) -> Duration {
         let (issuer, fetched) = (&self.issuer, self.fetch_keys().await);
         let outcome = if fetched.is_ok() { "fetched" } else { "failed" };
         metrics::counter!("hearth_edge_key_fetches_total", "outcome" => outcome).increment(1);
-        // Most fetches bring the same keys, and then no session needs a look.
+        // Most fetches return the same keys, in which case sessions need not be rechecked.
         let set =
             |keys| verifier.send_if_modified(|it| Arc::make_mut(it).set_fetched(issuer, keys));
         let (mut schedule, now) = (lock(&self.schedule), self.started.elapsed());
         match fetched {
-            // Its old keys are withdrawn, and clients are asked to come again.
+            // Withdraw the old keys. Clients get a retryable error.
             Ok((keys, _)) if keys.is_empty() => {
                 tracing::warn!(
                     issuer,
@@ -172,7 +171,8 @@ impl Provider {
                 schedule.succeeded(now, &cache_control)
             }
             Err(error) => {
-                tracing::warn!(issuer, %error, "cannot fetch the keys of an identity provider, retrying; known keys last a day");
+                tracing::warn!(issuer, %error, "failed to fetch the keys of an identity provider, retrying; cached keys \
+                 remain valid for a day");
                 if schedule.is_expired(now) {
                     set(None);
                 }
@@ -184,7 +184,7 @@ impl Provider {
     async fn fetch_keys(&self) -> Result<(Jwks, String), FetchError> {
         let issuer = &self.issuer;
         let known = lock(&self.metadata).clone().filter(|(_, read)| read.elapsed() < DAY);
-        // After a failure the keys may have moved.
+        // Repeat discovery after a failure, because the key URL may have changed.
         let metadata = match known.filter(|_| !lock(&self.schedule).has_failed()) {
             Some((metadata, _)) => metadata,
             None => {

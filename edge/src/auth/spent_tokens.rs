@@ -30,7 +30,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_token_is_spent_once_and_forgotten_when_it_is_over() {
+    fn a_token_is_spent_once_and_evicted_after_it_expires() {
         let tokens = SpentTokens::default();
         assert!(tokens.spend(1, 100) && tokens.spend(2, 200));
         assert!(!tokens.spend(1, 100));

@@ -1,7 +1,8 @@
-//! Keeps suspended users out. The edge polls the moderation service for the list of each tenant that
-//! it serves now, and holds it in memory only. Only a tenant's first requests wait for it.
+//! Rejects suspended users. The edge polls the moderation service for the suspension list of each
+//! active tenant and keeps it in memory. Only a tenant's first requests wait for the list.
 //!
-//! While the service does not answer, the last list counts. Without any list everybody is admitted.
+//! While the service is unavailable, the last list stays in effect. Without a list, every user is
+//! admitted.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,16 +26,16 @@ use crate::problem::internal;
 const SERVICE: &str = "moderation";
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
 const POLL_TIMEOUT: Duration = Duration::from_secs(15);
-/// A tenant's first requests wait so long for the list.
+/// How long a tenant's first requests wait for the list.
 const FIRST_TIMEOUT: Duration = Duration::from_secs(2);
-/// One of so many polls reads the whole list: its writer may have died before it changed the version.
-/// A tenant without a request or a session during a round is forgotten.
+/// Each round starts with an unconditional read, because a writer may have crashed before it
+/// updated the version. A tenant without requests or sessions during a round is evicted.
 const POLLS_PER_ROUND: usize = 150;
-/// A full table, and the commas between its entries.
+/// The size of a full table plus the JSON separators.
 const LIST_BYTES_MAX: usize = 17 * 1024 * 1024;
 const SUSPENDED: Close = Close { code: close::SESSION_MOVED, reason: "the user is suspended" };
 
-/// Checks a user whose token and zone are good.
+/// Checks a user whose token and zone have been verified.
 ///
 /// # Errors
 /// `forbidden`, with the moderator's reason.
@@ -66,7 +67,7 @@ async fn run(auth: Arc<Auth>, tenant: TenantId, suspended: Arc<TenantSuspensions
             if calls::is_offered(&auth.env.mesh, SERVICE) {
                 let known = (round > 0).then(|| suspended.version());
                 Box::pin(poll(&auth, &tenant, &suspended, known, POLL_TIMEOUT)).await;
-                // A request may have set it.
+                // A request may already have set it.
                 _ = suspended.first_poll.set(());
             }
         }
@@ -86,7 +87,7 @@ async fn poll(
 ) {
     let Ok(Ok(fetched)) = tokio::time::timeout(timeout, fetch(auth, tenant, known)).await else {
         metrics::counter!("hearth_edge_suspension_poll_failures_total").increment(1);
-        tracing::debug!(%tenant, "suspensions cannot be read, the last list counts");
+        tracing::debug!(%tenant, "failed to poll suspensions, keeping the previous list");
         return;
     };
     if fetched.is_some_and(|list| suspended.replace(list)) {
@@ -96,7 +97,8 @@ async fn poll(
     }
 }
 
-/// A session that closes reads no more frames, so a send needs no check of its own.
+/// Closes the session of a suspended user. A closing session reads no more frames, so sends need no
+/// separate check.
 pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session) {
     if let Err(refusal) = suspended.check(&session.actor.user, unix_ms()) {
         session.outbox.answer(frame::error(Echo::default(), refusal));
@@ -104,7 +106,7 @@ pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session)
     }
 }
 
-/// None: the list still has the version `known`.
+/// Fetches the list. Returns `None` if its version is still `known`.
 async fn fetch(
     auth: &Auth,
     tenant: &TenantId,

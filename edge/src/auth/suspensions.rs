@@ -1,4 +1,4 @@
-//! The edge's copies of its tenants' lists of suspended users.
+//! The cached suspension list of each tenant.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -9,19 +9,19 @@ use tokio::sync::OnceCell;
 use wire::command::Refusal;
 use wire::{ErrorCode, TenantId, UserId};
 
-/// By tenant. Each has one task that polls it.
+/// Each entry has a task that polls it.
 #[derive(Default)]
 pub(crate) struct Suspensions(RwLock<HashMap<TenantId, Arc<TenantSuspensions>>>);
 
 #[derive(Default)]
 pub(super) struct TenantSuspensions {
     list: RwLock<List>,
-    /// Set when the first poll has ended, with or without a list.
+    /// Set when the first poll has finished, successfully or not.
     pub(super) first_poll: OnceCell<()>,
     is_used: AtomicBool,
 }
 
-/// As the moderation service sends it.
+/// The response of the moderation service.
 #[derive(Default, Deserialize)]
 pub(super) struct List {
     version: u64,
@@ -35,7 +35,7 @@ struct Suspension {
 }
 
 impl Suspensions {
-    /// Marks it as used.
+    /// Looks up a tenant and marks it as used.
     pub(super) fn find(&self, tenant: &TenantId) -> Option<Arc<TenantSuspensions>> {
         let tenants = self.0.read().unwrap_or_else(PoisonError::into_inner);
         let suspended = tenants.get(tenant)?;
@@ -43,7 +43,7 @@ impl Suspensions {
         Some(suspended.clone())
     }
 
-    /// Calls `start` unless another request has added the tenant first.
+    /// Adds a tenant and calls `start`, unless a concurrent request has already added it.
     pub(super) fn add(
         &self,
         tenant: &TenantId,
@@ -58,7 +58,8 @@ impl Suspensions {
         suspended.clone()
     }
 
-    /// Forgets a tenant that was not used since the last call, and says whether it did.
+    /// Removes a tenant that has not been used since the previous call. Returns whether it was
+    /// removed.
     pub(super) fn forget_if_unused(&self, tenant: &TenantId) -> bool {
         let mut tenants = self.0.write().unwrap_or_else(PoisonError::into_inner);
         let is_used =
@@ -72,14 +73,14 @@ impl TenantSuspensions {
         self.list.read().unwrap_or_else(PoisonError::into_inner).version
     }
 
-    /// Returns whether the new list names anybody.
+    /// Replaces the list. Returns whether the new list has any entries.
     pub(super) fn replace(&self, list: List) -> bool {
         let has_users = !list.users.is_empty();
         *self.list.write().unwrap_or_else(PoisonError::into_inner) = list;
         has_users
     }
 
-    /// A timed suspension ends here, without a poll.
+    /// Checks a user. Timed suspensions expire here, without a poll.
     pub(super) fn check(&self, user: &UserId, now_ms: u64) -> Result<(), Refusal> {
         let list = self.list.read().unwrap_or_else(PoisonError::into_inner);
         match list.users.get(user).filter(|it| it.until_ms.is_none_or(|ms| now_ms < ms)) {

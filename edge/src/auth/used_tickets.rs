@@ -1,5 +1,5 @@
-//! Resume tickets that were used. Each is good once, and the edge that has made one remembers it
-//! for as long as it would be good.
+//! Replay protection for resume tickets. A ticket can be used once, and the issuing edge remembers
+//! a used ticket until it expires.
 
 use std::collections::BTreeSet;
 
@@ -7,13 +7,13 @@ use auth::{RESUME_TTL_S, ResumeTicket};
 use limits::ExpiringMap;
 use wire::{TenantId, UserId};
 
-/// Used tickets remembered of one user. Full: the oldest is forgotten, and none that is as old or
-/// older is taken any more.
+/// Maximum number of used tickets stored per user. Beyond it the oldest is dropped, and all tickets
+/// of that age or older are rejected.
 const TICKETS_PER_USER: usize = 64;
-/// Users of whom something is remembered. Full: no ticket of others is taken, and they `sync`.
+/// Maximum number of tracked users. Beyond it, the tickets of other users are rejected, and their
+/// clients fall back to `sync`.
 const USERS_MAX: usize = 1_000_000;
 
-/// See the module.
 pub(crate) struct UsedTickets(ExpiringMap<(TenantId, UserId), Used>);
 
 impl Default for UsedTickets {
@@ -24,9 +24,9 @@ impl Default for UsedTickets {
 
 #[derive(Default)]
 struct Used {
-    /// When each was made, and its number.
+    /// The issue time and number of each used ticket.
     tickets: BTreeSet<(u64, u128)>,
-    /// Tickets made until then count as used.
+    /// Tickets issued at or before this time count as used.
     watermark_ms: u64,
 }
 
@@ -45,14 +45,13 @@ impl Used {
 }
 
 impl UsedTickets {
-    /// Uses a ticket. False when it was used before, or when that is not known any more.
+    /// Marks a ticket as used. Returns false if it was, or may have been, used before.
     pub(crate) fn take(&self, ticket: &ResumeTicket) -> bool {
         let ResumeTicket { tenant, user, number, made_ms, .. } = ticket;
         let key = (tenant.clone(), user.clone());
         self.0.update(key, Used::default, |used| used.take((*made_ms, *number))).unwrap_or(false)
     }
 
-    /// Forgets those that are too old to be taken.
     pub(crate) fn evict_expired(&self, now_ms: u64) {
         let oldest = now_ms.saturating_sub(RESUME_TTL_S * 1_000);
         self.0.evict(|used| {
@@ -73,18 +72,18 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_is_taken_once_however_many_its_user_has_used() {
+    fn a_ticket_is_accepted_once_even_after_it_is_dropped_from_the_table() {
         let used = UsedTickets::default();
         let many: Vec<_> = (1..=500).map(|n| ticket("ann", n.into(), n)).collect();
         assert!(many.iter().all(|ticket| used.take(ticket)));
         assert!(!many.iter().any(|ticket| used.take(ticket)));
-        assert!(used.take(&ticket("bob", 1, 1)), "another user's are their own");
+        assert!(used.take(&ticket("bob", 1, 1)), "users are tracked separately");
         used.0.evict(|user| user.tickets.len() <= 64);
         assert!(used.0.is_empty(), "no user has more than 64 tickets stored");
     }
 
     #[test]
-    fn what_is_too_old_to_be_taken_is_forgotten() {
+    fn expired_tickets_are_evicted() {
         let (used, day) = (UsedTickets::default(), RESUME_TTL_S * 1_000);
         assert!(used.take(&ticket("ann", 1, 10)) && used.take(&ticket("ann", 2, 20)));
         used.evict_expired(day + 20);

@@ -1,4 +1,4 @@
-//! Who waits for which page, while it is fetched for all of them.
+//! Coalesces concurrent fetches of the same history page ("single flight").
 
 use std::collections::HashMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -7,8 +7,8 @@ use tokio::sync::watch;
 use wire::command::{Answer, Refusal};
 use wire::{ConversationId, Epoch};
 
-/// Names a page. The term is that of the history which the session is being served: a page of a
-/// history that was lost with a region is not found by those who know the new one.
+/// Identifies a page. The epoch keeps a page from a history that was lost with a region away from
+/// sessions that are on the new history.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(super) struct Key {
     pub(super) conversation: ConversationId,
@@ -17,27 +17,26 @@ pub(super) struct Key {
     pub(super) from: u64,
 }
 
-/// The pages that are being fetched, or told to the region.
+/// The pages that are being fetched or written to the region cache.
 #[derive(Default)]
 pub(crate) struct Flights(Mutex<Table>);
 
 #[derive(Default)]
 struct Table {
     by_key: HashMap<Key, Flight>,
-    /// Numbers them.
     last_id: u64,
 }
 
 #[derive(Clone)]
 pub(super) struct Flight {
     pub(super) number: u64,
-    /// None while nobody has answered.
+    /// `None` until the fetch completes.
     pub(super) page: watch::Receiver<Option<Arc<Page>>>,
 }
 
 pub(super) struct Page {
     pub(super) answer: Result<Answer, Refusal>,
-    /// The home has answered, just now.
+    /// Whether the page came directly from the home, not from a cache.
     pub(super) is_fresh: bool,
 }
 
@@ -46,10 +45,11 @@ impl Flights {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// With a sender when there was none: the caller sees to it that somebody answers.
+    /// Joins the flight for `key`. If it starts a new flight, it also returns the sender, and the
+    /// caller must fetch the page.
     pub(super) fn join(&self, key: &Key) -> (Flight, Option<watch::Sender<Option<Arc<Page>>>>) {
         let mut flights = self.lock();
-        // The sender of one whose task has panicked is gone.
+        // The sender is dropped if the fetching task panicked.
         let flight = flights.by_key.get(key).filter(|flight| flight.page.has_changed().is_ok());
         if let Some(flight) = flight {
             return (flight.clone(), None);
@@ -61,7 +61,7 @@ impl Flights {
         (flight, Some(sender))
     }
 
-    /// The next one who wants the page begins anew.
+    /// Removes a flight, so that the next request for the page starts a new fetch.
     pub(super) fn leave(&self, key: &Key, number: u64) {
         let mut flights = self.lock();
         if flights.by_key.get(key).is_some_and(|flight| flight.number == number) {

@@ -1,28 +1,29 @@
-//! What a session misses, and what of a page is for it.
+//! Extracts the range that a session is missing from a shared page.
 
 use wire::command::Answer;
 
-/// What a session misses, and others may miss, too.
+/// The range that a session is missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Gap {
-    /// Messages after this `seq`, as they were at this `ver` or later.
+    /// Messages after this `seq`, as of version `at_ver` or later.
     Messages { after: u64, at_ver: u64 },
     /// Changes after this `ver`.
     Changes { after: u64 },
 }
 
-/// What a page has for a session.
+/// The part of a page that fills a gap.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Part {
     Some(Answer),
-    /// A newer one may have something.
+    /// The page is too old, but a newer copy may help.
     NotYet,
-    /// The page ends too early, however new it is.
+    /// The page ends before the gap, and a newer copy would too.
     Never,
 }
 
 impl Gap {
-    /// At most `limit` of it. `is_fresh`: the home has answered, just now.
+    /// Returns up to `limit` entries of the gap. `is_fresh` means that the page came directly from
+    /// the home.
     pub(super) fn part_of(self, page: &Answer, limit: u16, is_fresh: bool) -> Part {
         let limit = usize::from(limit);
         match (self, page) {
@@ -76,7 +77,7 @@ mod tests {
 
     use super::*;
 
-    /// A page of these changes, while the conversation was at `head_ver`.
+    /// Builds a page of changes from a conversation at `head_ver`.
     fn page(vers: std::ops::RangeInclusive<u64>, head_ver: u64) -> Answer {
         let shard =
             ShardId { zone: ZoneId(1), home: RegionId(1), durability: Durability::Region, n: 0 };
@@ -90,23 +91,23 @@ mod tests {
     }
 
     #[test]
-    fn a_session_gets_what_it_misses_of_a_page_and_no_more_than_it_asked_for() {
+    fn a_session_gets_only_the_missing_part_of_a_page_up_to_its_limit() {
         let gap = Gap::Changes { after: 57 };
         assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::Some(page(58..=70, 70)));
         assert_eq!(gap.part_of(&page(51..=70, 70), 2, true), Part::Some(page(58..=59, 70)));
     }
 
     #[test]
-    fn a_page_that_ends_before_what_is_missing_is_asked_for_again_unless_it_is_new() {
+    fn a_page_that_ends_before_the_gap_is_refetched_unless_it_is_fresh() {
         let gap = Gap::Changes { after: 70 };
         assert_eq!(gap.part_of(&page(51..=70, 70), 100, false), Part::NotYet);
-        assert_eq!(gap.part_of(&page(51..=60, 80), 100, true), Part::Never, "cut by its size");
+        assert_eq!(gap.part_of(&page(51..=60, 80), 100, true), Part::Never, "truncated by size");
         let nothing = Answer::Changes { changes: Vec::new(), head_ver: 70 };
         assert_eq!(gap.part_of(&page(51..=70, 70), 100, true), Part::Some(nothing));
     }
 
     #[test]
-    fn messages_are_as_they_were_when_the_session_was_paused_or_later() {
+    fn a_page_of_messages_must_be_at_least_as_new_as_the_pause() {
         let read = |head_ver, has_more| Answer::History {
             messages: Vec::new(),
             head_seq: 9,

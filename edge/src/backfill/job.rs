@@ -1,5 +1,4 @@
-//! The way of one session through one conversation, as a state machine: what to ask next, and what
-//! an answer means.
+//! The state machine that catches one session up in one conversation.
 
 use conversation::delivery::{Place, Progress};
 use tokio::time::Instant;
@@ -9,39 +8,38 @@ use wire::limits::SYNC_CHANGES;
 
 use super::gap::Gap;
 
-/// Messages or changes asked for at once. The home cuts a page by bytes as well.
+/// Maximum number of messages or changes per query. The home also limits a page by bytes.
 pub(super) const PAGE: u16 = 100;
 
-/// See the module.
 #[derive(Debug)]
 pub(super) struct Job {
-    /// An answer to an older question than this is thrown away.
+    /// Responses to queries of an earlier generation are discarded.
     pub(super) generation: u64,
     pub(super) step: Step,
-    /// What it has, once the session is paused.
+    /// The session's position. Valid once the session is paused.
     pub(super) progress: Progress,
-    /// Where the session was when a `sync` paused it.
+    /// The session's position when a `sync` paused it.
     pub(super) live_until: Place,
-    /// The numbers of the `sync` frames that wait for it.
+    /// The numbers of the `sync` frames that wait for this job.
     pub(super) syncs: Vec<u64>,
-    /// The session was too slow, it did not ask.
+    /// Whether an outbox overflow, not a client request, started the job.
     pub(super) slow: bool,
-    /// The home was asked whether the user may read.
+    /// Whether the home has confirmed that the user may read the conversation.
     pub(super) probed: bool,
-    /// When it began.
+    /// When the job started.
     pub(super) since: Instant,
 }
 
-/// Where it stands.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// Not attached, perhaps not a member: the home is asked first. `after`: what the client has.
+    /// The session is not attached, so membership is checked at the home first. `after` is the
+    /// client's position.
     Probe { after: SyncAfter },
-    /// Attached soon; see [`conversation::delivery::Pause::Pending`].
+    /// The session is about to be attached; see [`conversation::delivery::Pause::Pending`].
     Await { after: SyncAfter },
-    /// Messages after this one, up to where the session was paused.
+    /// Sends the messages after `after`, up to where the session was paused.
     Messages { after: u64 },
-    /// Changes after what it has.
+    /// Sends the changes after the session's position.
     Changes,
 }
 
@@ -50,8 +48,8 @@ impl Job {
         self.progress.have()
     }
 
-    /// What to ask the home now, and whether in the user's name.
-    /// Asks for at most so many messages or changes.
+    /// Returns the next query, for up to `limit` entries, and whether to send it on behalf of the
+    /// user.
     pub(super) fn next_query(&self, limit: u16) -> Option<(Query, bool)> {
         match self.step {
             Step::Probe { .. } => {
@@ -62,13 +60,13 @@ impl Job {
                 Query::History { before: None, after: Some(after), limit, notes: false },
                 true,
             )),
-            // A user who was removed must still be told so: the edge asks for itself, and stops at
-            // that change.
+            // A removed user must still receive their removal, so the edge queries on its own
+            // behalf and stops at that change.
             Step::Changes => Some((Query::Changes { after_ver: self.have().ver, limit }, false)),
         }
     }
 
-    /// What of this others may want, too.
+    /// Returns the range to fetch, if other sessions could share it.
     pub(super) fn gap(&self) -> Option<Gap> {
         let Place { ver, .. } = self.have();
         match self.step {
@@ -78,8 +76,8 @@ impl Job {
         }
     }
 
-    /// The session is paused at `have`, and its client has what stands up to `after`. Returns the
-    /// place from which the client goes on, if more is missing than a `sync` brings.
+    /// Starts a `sync` for a session that is paused at `have` and whose client is at `after`. If
+    /// too much is missing, returns the position that the client must reset to.
     pub(super) fn begin(&mut self, after: SyncAfter, have: Place) -> Option<Place> {
         self.live_until = have;
         self.progress = Progress::from(have);
@@ -94,15 +92,16 @@ impl Job {
                 if have.ver.saturating_sub(after) > SYNC_CHANGES {
                     return Some(have);
                 }
-                // Which message stood there is told by the first message that follows.
+                // The `seq` at that version is unknown until the next message arrives.
                 self.progress = Progress::from(Place { ver: after.min(have.ver), seq: 0 });
                 None
             }
         }
     }
 
-    /// No message before the changes has a higher seq. The place of a join has no seq: its `ver`
-    /// bounds it, because the first change is no message.
+    /// Returns an upper bound on the `seq` of the messages that precede the changes. A join
+    /// position has no `seq`; its `ver` gives the bound, because the first change is never a
+    /// message.
     pub(super) fn seq_max(&self) -> u64 {
         match self.have() {
             Place { ver, seq: 0 } => ver.saturating_sub(1),
@@ -110,7 +109,7 @@ impl Job {
         }
     }
 
-    /// Whether the message that was sent at this place stands before the changes.
+    /// Returns whether the message at `sent` precedes the changes.
     pub(super) fn is_before_changes(&self, sent: Place) -> bool {
         match self.have() {
             Place { ver, seq: 0 } => sent.ver <= ver,
@@ -118,13 +117,13 @@ impl Job {
         }
     }
 
-    /// On with the messages after `after`, or with the changes if there are no more messages.
+    /// Continues with the messages after `after`, or with the changes if no messages remain.
     pub(super) fn continue_after(&mut self, after: u64) {
         let is_done = after >= self.seq_max();
         self.step = if is_done { Step::Changes } else { Step::Messages { after } };
     }
 
-    /// A new `sync` of the same conversation. As [`Job::begin`].
+    /// Handles another `sync` of the same conversation. Returns the same as [`Job::begin`].
     pub(super) fn restart(&mut self, after: SyncAfter) -> Option<Place> {
         match (self.step, after) {
             (Step::Probe { .. }, _) => self.step = Step::Probe { after },
@@ -160,18 +159,18 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_by_seq_that_meets_the_backfill_of_a_join_skips_no_message() {
+    fn a_sync_by_seq_during_the_backfill_of_a_join_skips_no_message() {
         let mut job = job(Step::Changes, Place { ver: 9, seq: 0 });
         assert_eq!(job.restart(SyncAfter::Seq(3)), None);
         assert_eq!(job.step, Step::Messages { after: 3 });
         assert!(job.is_before_changes(Place { ver: 9, seq: 5 }));
-        assert!(!job.is_before_changes(Place { ver: 11, seq: 6 }), "it comes as a change");
+        assert!(!job.is_before_changes(Place { ver: 11, seq: 6 }), "it is delivered as a change");
         job.continue_after(job.seq_max());
         assert_eq!((job.step, job.have().ver), (Step::Changes, 9));
     }
 
     #[test]
-    fn a_second_sync_starts_over_without_losing_the_place_of_the_changes() {
+    fn a_second_sync_restarts_the_messages_and_keeps_the_change_position() {
         let mut job = job(Step::Changes, Place { ver: 9, seq: 7 });
         for (after, step) in
             [(3, Step::Messages { after: 3 }), (7, Step::Changes), (0, Step::Messages { after: 0 })]
@@ -182,14 +181,18 @@ mod tests {
     }
 
     #[test]
-    fn a_sync_by_ver_brings_every_change_or_tells_where_to_go_on() {
+    fn a_sync_by_ver_sends_every_change_or_returns_a_reset_position() {
         let mut job = job(Step::Await { after: SyncAfter::Ver(5) }, Place::default());
         let have = Place { ver: 5 + SYNC_CHANGES, seq: 900 };
         assert_eq!(job.begin(SyncAfter::Ver(5), have), None);
         assert_eq!((job.step, job.have().ver), (Step::Changes, 5));
         assert_eq!(job.begin(SyncAfter::Ver(4), have), Some(have));
         assert_eq!((job.step, job.have()), (Step::Changes, have));
-        assert_eq!(job.restart(SyncAfter::Ver(u64::MAX)), None, "more than there is");
+        assert_eq!(
+            job.restart(SyncAfter::Ver(u64::MAX)),
+            None,
+            "the client claims a version past the head"
+        );
         assert_eq!(job.have().ver, have.ver);
     }
 }

@@ -1,4 +1,5 @@
-//! A page of what a session missed, and the memory that it takes until it is in the outbox.
+//! Fetches a backfill page under a memory reservation, which is held until the page is in the
+//! outbox.
 
 use std::sync::Arc;
 
@@ -10,11 +11,11 @@ use super::gap::Gap;
 use super::shared_pages::{self, fetch, size_of_page};
 use crate::admission::page_memory::Reservation;
 
-/// What a change weighs at most, about: two of the largest bodies.
+/// The approximate maximum size of a change: two maximum-size bodies.
 const CHANGE_BYTES_MAX: usize = 2 * wire::limits::BODY_BYTES;
 
-/// Waits for memory, then asks the home of a conversation, in the name of `actor` or of the edge;
-/// unless others want the same. `limit`: the changes asked for.
+/// Reserves memory for `limit` changes, then fetches a shared page if possible. Otherwise queries
+/// the home, on behalf of `actor` if `as_user` is set.
 pub(super) async fn request(
     backfills: Arc<Backfills>,
     actor: Actor,

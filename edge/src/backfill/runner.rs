@@ -1,4 +1,4 @@
-//! The task that does what a session's backfill is asked.
+//! The task that processes a session's backfill requests.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -29,12 +29,12 @@ use crate::outbox::{Bound, Queued};
 use crate::problem::internal;
 use crate::route::feed::Feed as _;
 
-/// Questions under way at once.
+/// Maximum number of concurrent queries.
 const IN_FLIGHT_MAX: usize = 8;
-/// Pause before something that did not work is tried again.
+/// Delay before a job that could not make progress is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
-/// Held until its changes are in the outbox.
+/// A query result with its reservation, which is held until the changes are in the outbox.
 type Response = (ConversationId, u64, Result<Answer, Refusal>, Option<Reservation>);
 
 struct Runner {
@@ -43,16 +43,16 @@ struct Runner {
     jobs: HashMap<ConversationId, Job>,
     syncs: HashMap<u64, Sync>,
     in_flight: FuturesUnordered<BoxFuture<'static, Response>>,
-    /// Jobs that have no question under way and want one.
+    /// Jobs that are ready to send their next query.
     ready: Vec<ConversationId>,
-    /// Jobs that are looked at again after a pause.
+    /// Jobs that are retried after [`RETRY_DELAY`].
     paused: Vec<ConversationId>,
     next: u64,
-    /// Since when the session has been too slow.
+    /// When the session's outbox first overflowed.
     slow_since: Option<Instant>,
 }
 
-/// Runs until there is nothing to do, or the session ends.
+/// Runs until no work remains or the session ends.
 pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
     let mut runner = Runner {
         backfills,
@@ -72,7 +72,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
         }
         let session = runner.session.clone();
         if session.outbox.poll_settled(&Context::from_waker(Waker::noop())).is_pending() {
-            // A sync may come first and say where the client stands.
+            // While events are held back, a sync may still arrive with the client's position.
             tokio::select! {
                 request = std::future::poll_fn(|cx| session.backfill.poll_next(cx)) => runner.take(request),
                 () = std::future::poll_fn(|cx| session.outbox.poll_settled(cx)) => {}
@@ -80,7 +80,7 @@ pub(super) async fn run(backfills: Arc<Backfills>, session: Arc<Session>) {
             continue;
         }
         runner.send_queries();
-        // The last job may have ended without a question.
+        // The last job may have finished without a query.
         if runner.jobs.is_empty() && runner.session.backfill.is_finished() {
             return;
         }
@@ -113,7 +113,7 @@ impl Runner {
                     ..
                 }) = waiting
                 {
-                    // A sync came before: its answer goes first.
+                    // An earlier sync is waiting, and its response must come first.
                     self.restart(conversation, after, syncs);
                 }
                 if !self.ready.contains(&conversation) {
@@ -121,7 +121,7 @@ impl Runner {
                 }
             }
             BackfillRequest::Sync { re, after } => self.sync(re, after),
-            // The loop sees that the outbox is closed.
+            // The main loop will notice that the outbox is closed.
             BackfillRequest::End => {}
         }
     }
@@ -143,7 +143,8 @@ impl Runner {
                 self.begin(conversation, job);
             }
         }
-        // What is queued now is of other conversations, or older than what these get.
+        // The remaining queued events belong to other conversations or precede the synced range, so
+        // they can be released.
         self.session.outbox.settle(Settling::placed);
         self.finish_sync(number);
     }
@@ -162,7 +163,7 @@ impl Runner {
         }
     }
 
-    /// Takes the session off the live events, if it is attached.
+    /// Pauses the live feed for the session, if the session is attached.
     fn first_step(&self, conversation: ConversationId, after: SyncAfter, job: &mut Job) {
         let session = &self.session;
         let paused =
@@ -174,8 +175,8 @@ impl Runner {
                     session.outbox.push_always(sync::reset(conversation, place));
                 }
             }
-            // Its request is on the way. What is queued must not go before the answer, which
-            // repeats it.
+            // A `Behind` request is on its way. Withdraw the queued events, because the sync
+            // response repeats them.
             Some(Pause::Already) => {
                 session.outbox.withdraw(&conversation, after);
                 job.step = Step::Await { after };
@@ -208,7 +209,7 @@ impl Runner {
         }
     }
 
-    /// Sends questions for the jobs that want one.
+    /// Sends a query for each ready job.
     fn send_queries(&mut self) {
         while self.in_flight.len() < IN_FLIGHT_MAX {
             let Some(conversation) = self.ready.pop() else { break };
@@ -217,7 +218,7 @@ impl Runner {
                 continue;
             }
             let Some(job) = self.jobs.get(&conversation) else { continue };
-            // All questions together ask for one page.
+            // The concurrent queries share the size of one page.
             let queries = (self.in_flight.len() + self.ready.len() + 1).min(IN_FLIGHT_MAX) as u16;
             let Some((query, as_user)) = job.next_query(PAGE / queries) else { continue };
             let response = page::request(
@@ -278,7 +279,7 @@ impl Runner {
         }
         let Some(job) = self.jobs.get_mut(&conversation) else { return };
         if nothing && job.progress.is_short() {
-            // The client claims more than there is.
+            // The client claimed a position past the head.
             job.progress.claim(0);
             self.ready.push(conversation);
             return;
@@ -286,8 +287,8 @@ impl Runner {
         if nothing { self.paused.push(conversation) } else { self.ready.push(conversation) }
     }
 
-    /// Waits for room, then sends one change. False when there is nothing more to do for this
-    /// conversation.
+    /// Waits for space in the outbox, then queues one change. Returns false if the job cannot
+    /// continue.
     async fn deliver(
         &mut self,
         conversation: ConversationId,
@@ -314,7 +315,7 @@ impl Runner {
         if moves && event.ver() <= job.have().ver {
             return true;
         }
-        // There was room for an event of any size, and nobody else may take it.
+        // The wait above found space for an event of any size, so bypass the bound.
         let mut effects = Effects::new(Bound { events: usize::MAX, bytes: usize::MAX });
         if !(moves && job.progress.has_message(event.seqs())) {
             let pushed = event.send(&self.session, &mut effects);
@@ -336,13 +337,14 @@ impl Runner {
             self.give_up(&conversation, &not_a_member());
             return false;
         };
-        // Nothing of what was said meanwhile is for the user.
+        // The user was added again. Skip the changes made while they were not a member.
         job.progress.brought(again, event.epoch());
         job.step = Step::Changes;
         true
     }
 
-    /// True when the session is live again, or gone from the conversation.
+    /// Tries to rejoin the live feed. Returns true if the session is live again or has left the
+    /// conversation.
     fn rejoin(&mut self, conversation: ConversationId) -> bool {
         let mut effects = self.backfills.dispatcher.effects();
         let Some(job) = self.jobs.get_mut(&conversation) else { return true };
@@ -353,7 +355,7 @@ impl Runner {
         match rejoined {
             Rejoined::Live { head } => {
                 let Some(job) = self.jobs.remove(&conversation) else { return true };
-                // Edits alone do not say which message was the last.
+                // If only edits were backfilled, `head.seq` does not reflect the last message.
                 let head_seq = head.seq.max(job.live_until.seq);
                 for number in job.syncs {
                     if let Some(sync) = self.syncs.get_mut(&number) {
@@ -371,7 +373,7 @@ impl Runner {
         }
     }
 
-    /// The home lets the user read a conversation that the session was not attached to.
+    /// Attaches the session after the home has confirmed that the user may read the conversation.
     fn admitted(&mut self, conversation: ConversationId, after: SyncAfter) {
         self.backfills.dispatcher.attach(
             &self.session,
@@ -380,7 +382,7 @@ impl Runner {
             None,
         );
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
-        // No live event goes before the answer to the sync.
+        // Pause immediately, so that no live event precedes the sync response.
         self.first_step(conversation, after, &mut job);
         if matches!(job.step, Step::Probe { .. }) {
             job.step = Step::Await { after };
@@ -396,8 +398,8 @@ impl Runner {
             Step::Probe { .. } | Step::Await { .. } => {
                 self.jobs.remove(&conversation);
             }
-            // The client is told, and can ask again. What is live goes on, and tells if the user is
-            // out.
+            // The client gets the error and can retry. Continue with the changes, which include the
+            // user's removal if there was one.
             Step::Messages { .. } => {
                 job.step = Step::Changes;
                 self.ready.push(conversation);
@@ -420,7 +422,7 @@ impl Runner {
         job.syncs.iter().for_each(|number| self.finish_sync(*number));
     }
 
-    /// Tells the client that a conversation could not be synced.
+    /// Sends the client an error for a conversation that could not be synced.
     fn report(&mut self, conversation: &ConversationId, syncs: &[u64], refusal: &Refusal) {
         for number in syncs {
             let Some(sync) = self.syncs.get_mut(number) else { continue };
@@ -457,19 +459,19 @@ impl Runner {
 }
 
 impl Runner {
-    /// Attached meanwhile? Not for ever: what cannot be reached is reported.
+    /// Checks whether the session has been attached, and reports an error after the deadline.
     fn still_waiting(&mut self, conversation: ConversationId, after: SyncAfter) {
         let Some(mut job) = self.jobs.remove(&conversation) else { return };
         self.first_step(conversation, after, &mut job);
         let late = job.since.elapsed() >= self.backfills.env.limits.home_deadline;
         let refusal = match job.step {
-            // The owner, asked for the members, did not name the user.
+            // The owner did not list the user as a member.
             Step::Probe { .. } if job.probed => not_a_member(),
             Step::Await { .. } if late => Refusal {
                 retry_after_ms: Some(1_000),
                 ..Refusal::new(
                     ErrorCode::HomeUnavailable,
-                    "the home of the conversation does not answer",
+                    "the conversation's home is not responding",
                 )
             },
             _ => {
@@ -487,7 +489,7 @@ fn not_a_member() -> Refusal {
     Refusal::new(ErrorCode::NotAMember, "you are not a member of this conversation")
 }
 
-/// Where a message of history was sent.
+/// Returns the position of a message, or `None` for other changes.
 fn place(change: &wire::change::Change) -> Option<Place> {
     change.event.message().map(|message| Place { ver: change.ver, seq: message.seq })
 }

@@ -1,9 +1,9 @@
-//! Pages of recent history that many sessions want at the same time: when an edge has died, its
-//! sessions come back together, and all of them miss the same messages.
+//! Shares recent history pages between sessions. When an edge fails, its clients reconnect together
+//! and are all missing the same messages.
 //!
-//! The home is asked once. Those who want the page meanwhile wait for the same answer; those who
-//! come later, here or at another edge of the region, find it in the region's [soft state](regional).
-//! So that they want the same page, pages begin at multiples of [`PAGE_ALIGNMENT`].
+//! The home is queried once per page. Concurrent requests wait for that response. Later requests,
+//! at any edge of the region, find the page in the [region cache](region_cache). Pages start at
+//! multiples of [`PAGE_ALIGNMENT`] so that nearby positions map to the same page.
 
 use std::sync::Arc;
 
@@ -19,13 +19,14 @@ use super::gap::{Gap, Part};
 use super::job::PAGE;
 use crate::admission::page_memory::Reservation;
 
-/// See the module. Half a page, so that each brings at least as much that is new.
+/// Half a page, so that at least half of each page is new to the session.
 const PAGE_ALIGNMENT: u64 = PAGE as u64 / 2;
-/// A page that was found may be too old. The next one is asked of the home.
+/// Maximum number of attempts. A shared page may be too old, in which case it is fetched again.
 const TRIES: usize = 3;
 
-/// Brings at most `limit` of what is wanted. None: there is no page to share, so ask the home for
-/// exactly this. Whoever begins a flight pays for all of its page, however little of it they want.
+/// Fetches up to `limit` entries of the gap from a shared page. Returns `None` if no shared page
+/// fits, and the caller must query the home itself. The session that starts a fetch is charged for
+/// the whole page.
 pub(super) async fn fetch(
     backfills: &Arc<Backfills>,
     tenant: &TenantId,
@@ -44,7 +45,7 @@ pub(super) async fn fetch(
         let (Flight { number, mut page }, sender) = backfills.pages.join(&key);
         let payer = reservation.filter(|_| sender.is_some());
         match sender {
-            // In a task of its own: a session that reads slowly would hold up the others.
+            // Fetch in a separate task, so that a slow session cannot delay the others.
             Some(sender) => {
                 let run_flight = run_flight(
                     backfills.clone(),
@@ -73,7 +74,7 @@ pub(super) async fn fetch(
     None
 }
 
-/// Brings a page to all who wait for it, and tells the region.
+/// Loads a page, passes it to all waiters, and stores it in the region cache.
 async fn run_flight(
     backfills: Arc<Backfills>,
     tenant: TenantId,
@@ -86,18 +87,18 @@ async fn run_flight(
     if page.is_fresh
         && let Ok(answer) = &page.answer
     {
-        // Until the region knows it, whoever wants it finds it here.
+        // The flight stays joinable until the page is in the region cache.
         keep(&backfills, &tenant, &key, answer).await;
     }
     backfills.pages.leave(&key, number);
 }
 
-/// Counts how a page was come by.
+/// Counts the source of a page.
 pub(super) fn count(from: &'static str) {
     metrics::counter!("hearth_edge_pages_total", "from" => from).increment(1);
 }
 
-/// Looks into the region, then asks the home.
+/// Reads a page from the region cache, or else from the home.
 async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap: Gap) -> Page {
     if let Some(answer) = find(backfills, tenant, key).await
         && matches!(gap.part_of(&answer, 1, false), Part::Some(_))
@@ -112,14 +113,14 @@ async fn load_page(backfills: &Arc<Backfills>, tenant: &TenantId, key: &Key, gap
         }
         Gap::Changes { .. } => Query::Changes { after_ver: key.from, limit: PAGE },
     };
-    // The edge asks for itself: it serves the conversation to the session, so the owner has said that
-    // the user is a member.
+    // Query on the edge's own behalf. The session is attached, so the owner has already confirmed
+    // its membership.
     let answer = backfills.route.query(key.conversation, None, query).await;
     Page { answer, is_fresh: true }
 }
 
-/// What the region calls the page. An edge that withholds features, or has others, gets other
-/// answers from the home.
+/// Returns the page's key in the region cache. It includes the edge's features, because the home's
+/// response depends on them.
 fn name(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     let Key { conversation, epoch, has_changes, from } = key;
     let kind = if *has_changes { "changes" } else { "messages" };
@@ -128,7 +129,8 @@ fn name(backfills: &Backfills, tenant: &TenantId, key: &Key) -> PageKey {
     PageKey { tenant: tenant.clone(), conversation: *conversation, page }
 }
 
-/// What people have written rests only in the regions of its zone.
+/// Returns whether this region is in the conversation's zone. User content must not be stored
+/// elsewhere.
 fn may_store_here(backfills: &Backfills, key: &Key) -> bool {
     let zone = backfills.env.world.zone(key.conversation.shard.zone);
     zone.is_some_and(|zone| zone.regions.contains(&backfills.env.node.region))
@@ -156,12 +158,12 @@ async fn keep(backfills: &Backfills, tenant: &TenantId, key: &Key, answer: &Answ
         backfills.region.state(tenant).filter(|_| !is_empty && may_store_here(backfills, key));
     if let Some(state) = state {
         let bytes = FromOwner::Reply { rid: 0, result: Ok(answer.clone()) }.to_bytes();
-        // Without it others ask the home.
+        // If this fails, other edges query the home.
         _ = state.keep_page(&name(backfills, tenant, key), bytes).await;
     }
 }
 
-/// About so many bytes.
+/// Estimates the size of a page in bytes.
 pub(super) fn size_of_page(answer: &Answer) -> usize {
     match answer {
         Answer::History { messages, .. } => {

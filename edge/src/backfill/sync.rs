@@ -1,4 +1,4 @@
-//! A `sync` frame that is being answered.
+//! Builds the responses to a `sync` frame.
 
 use conversation::delivery::Place;
 use wire::ConversationId;
@@ -7,23 +7,22 @@ use wire::client::event::{SyncDonePayload, SyncResetPayload};
 use crate::outbox::Queued;
 use crate::outbox::frame::{self, Echo};
 
-/// See the module.
+/// A `sync` in progress.
 pub(super) struct Sync {
     pub(super) re: Option<String>,
     done: SyncDonePayload,
-    /// Conversations without an answer.
+    /// The number of conversations that are not finished.
     pub(super) left: usize,
     pub(super) weight: u32,
 }
 
 impl Sync {
-    /// About so many conversations.
     pub(super) fn new(re: Option<String>, conversations: usize) -> Self {
         let weight = super::weight(conversations);
         Self { re, done: SyncDonePayload::default(), left: conversations, weight }
     }
 
-    /// The client has everything of a conversation up to here.
+    /// Records that the client is caught up in a conversation.
     pub(super) fn brought(&mut self, conversation: ConversationId, head_seq: u64, ver: u64) {
         self.done.heads.insert(conversation, head_seq);
         self.done.vers.insert(conversation, ver);
@@ -37,7 +36,8 @@ impl Sync {
     }
 }
 
-/// Tells the client where it goes on, because too much is missing.
+/// Builds a `sync.reset` frame with the position to continue from, for a client that is too far
+/// behind.
 pub(super) fn reset(conversation: ConversationId, Place { ver, seq: head_seq }: Place) -> Queued {
     let payload = SyncResetPayload { head_seq, ver };
     let frame = frame::notice("sync.reset", Some(conversation.to_string()), payload);

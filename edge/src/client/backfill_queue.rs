@@ -1,4 +1,4 @@
-//! What a session's backfill is asked to bring.
+//! The queue of requests for a session's backfill task.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -8,37 +8,36 @@ use conversation::delivery::Place;
 use wire::ConversationId;
 use wire::client::request::SyncAfter;
 
-/// Something to be brought.
 #[derive(Debug)]
 pub(crate) enum BackfillRequest {
-    /// The session is off the live events of a conversation, and has everything up to `have`.
+    /// The session was taken off the live feed of a conversation, and has everything up to `have`.
     Behind {
         conversation: ConversationId,
         have: Place,
-        /// Its outbox was full.
+        /// Whether the cause was an outbox overflow.
         slow: bool,
     },
-    /// The client has asked.
+    /// The client sent a `sync` or a `resume`.
     Sync {
-        /// The `id` of its frame.
+        /// The `id` of the client's frame.
         re: Option<String>,
-        /// What it has.
+        /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
     },
-    /// The session has ended: there is nothing left to do.
+    /// The session has ended.
     End,
 }
 
-/// The requests of one session. Of each conversation delivery adds one at most, and a client's are
-/// counted among its unanswered frames. So the queue is bounded.
+/// The queue is bounded: delivery adds at most one request per conversation, and client requests
+/// count against the session's pending requests.
 #[derive(Default)]
 pub(crate) struct BackfillQueue(Mutex<Option<Box<Queue>>>);
 
-/// Requests that wait; there only while a task is there to do them.
+/// Allocated only while the backfill task is running.
 #[derive(Default)]
 struct Queue {
     waiting: VecDeque<BackfillRequest>,
-    /// The task.
+    /// Wakes the backfill task.
     waker: Option<Waker>,
 }
 
@@ -47,7 +46,7 @@ impl BackfillQueue {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Adds one. True when no task is there to do it: the caller starts one.
+    /// Adds a request. Returns true if no task is running, in which case the caller must start one.
     #[must_use]
     pub(crate) fn push(&self, request: BackfillRequest) -> bool {
         let mut slot = self.lock();
@@ -62,7 +61,7 @@ impl BackfillQueue {
         is_new
     }
 
-    /// Tells the task, if there is one, that its session has ended.
+    /// Notifies the task, if there is one, that the session has ended.
     pub(crate) fn end(&self) {
         let is_running = self.lock().is_some();
         if is_running {
@@ -82,7 +81,7 @@ impl BackfillQueue {
         }
     }
 
-    /// True when none waits; the next one then starts a new task.
+    /// Returns true and frees the queue if it is empty. The next request then starts a new task.
     pub(crate) fn is_finished(&self) -> bool {
         let mut slot = self.lock();
         let finished = slot.as_ref().is_none_or(|queue| queue.waiting.is_empty());

@@ -1,5 +1,5 @@
-//! Who hears what a user has read. A user's own wish belongs here, both ways: whoever does not show
-//! what they read is not shown what others do.
+//! The visibility of receipts and typing signals. The read-receipt setting is reciprocal: a user
+//! who hides their read receipts does not see those of others.
 
 use wire::ConversationId;
 use wire::client::event::ReceiptKind;
@@ -11,8 +11,8 @@ fn shares_read_receipts(session: &Session) -> bool {
     session.privacy_settings().is_some_and(|privacy_settings| privacy_settings.read_receipts)
 }
 
-/// What a session says to the home of a conversation. That a device has got what its user has read
-/// is no secret.
+/// Returns the signals to send to the home for a client's receipt. A hidden read receipt still
+/// implies a visible delivery receipt.
 pub(crate) fn receipts(
     from: &Session,
     kind: ReceiptKind,
@@ -23,16 +23,16 @@ pub(crate) fn receipts(
     delivered.into_iter().chain([Signal::Receipt { read, seq, private }])
 }
 
-/// What a session is told.
+/// The part of a signal that a session receives.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Visibility {
     Hidden,
     Full,
-    /// That a device has got all up to this message, and not that they were read.
+    /// A read receipt up to this `seq` is downgraded to a delivery receipt.
     Delivered(u64),
 }
 
-/// A session knows what it has said itself.
+/// Returns how much of a signal a session may see. A session's own signals are not echoed to it.
 pub(crate) fn visibility(session: &Session, signalled: &Signalled) -> Visibility {
     let is_own = session.actor.user == signalled.user;
     let is_visible = match signalled.signal {
@@ -49,7 +49,7 @@ pub(crate) fn visibility(session: &Session, signalled: &Signalled) -> Visibility
     if is_visible { Visibility::Full } else { Visibility::Hidden }
 }
 
-/// What a session has said last of what it has read and got, so that it is not told the same.
+/// The latest receipts that a session has sent, used to suppress their echo.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct SentReceipts {
     conversation: Option<ConversationId>,

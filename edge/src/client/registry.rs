@@ -1,4 +1,4 @@
-//! All sessions of this edge: to look at their clocks, to drain them, to count them.
+//! The open sessions of this edge.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -6,10 +6,9 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::Session;
 
-/// Parts that the sessions are spread over, each with its own lock.
+/// The number of independently locked stripes.
 pub(crate) const SHARDS: usize = 32;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Registry {
     shards: [Mutex<HashMap<u64, Arc<Session>>>; SHARDS],
@@ -32,27 +31,25 @@ impl Registry {
         }
     }
 
-    /// A part of them: another one in each turn, and all in 32 turns.
+    /// Returns the sessions of stripe `turn % STRIPES`.
     pub(crate) fn shard_sessions(&self, turn: usize) -> Vec<Arc<Session>> {
         self.shard(turn).values().cloned().collect()
     }
 
-    /// Calls `visit` on each session of one shard of the registry, holding that shard's lock.
+    /// Calls `visit` on each session of one stripe, holding that stripe's lock.
     pub(crate) fn for_each_in(&self, at: usize, visit: impl FnMut(&Arc<Session>)) {
         self.shard(at).values().for_each(visit);
     }
 
-    /// The session with this number, while it is open.
     pub(crate) fn find(&self, number: u64) -> Option<Arc<Session>> {
         self.shard(number as usize).get(&number).cloned()
     }
 
-    /// How many there are.
     pub(crate) fn len(&self) -> usize {
         self.count.load(Ordering::Relaxed)
     }
 
-    /// All of them now.
+    /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
         (0..SHARDS).flat_map(|at| self.shard(at).values().cloned().collect::<Vec<_>>()).collect()
     }

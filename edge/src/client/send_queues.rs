@@ -1,7 +1,7 @@
-//! Keeps the order of a session's sends to one conversation while attachments are resolved.
+//! Preserves the order of a session's sends to one conversation while attachments are resolved.
 //!
-//! A conversation has a queue only from a send with attachments until the queue runs empty. The
-//! session's limit of open requests bounds the queues.
+//! A queue is created by a send with attachments and removed when it is empty. The session's limit
+//! on pending requests bounds the queues.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -9,14 +9,14 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use wire::ConversationId;
 use wire::command::{Answer, Refusal, UserCommand};
 
-/// A command, and the taker of its answer.
+/// A command and the callback for its response.
 pub(crate) type QueuedCommand = (UserCommand, Box<dyn FnOnce(Result<Answer, Refusal>) + Send>);
 
 #[derive(Default)]
 pub(crate) struct SendQueues(Mutex<BTreeMap<ConversationId, VecDeque<QueuedCommand>>>);
 
 impl SendQueues {
-    /// Gives the command back when it need not wait. Calls `drain` when it opens a queue.
+    /// Queues a command, or returns it if it need not wait. Calls `drain` when it creates a queue.
     pub(crate) fn push(
         &self,
         conversation: ConversationId,
@@ -37,7 +37,8 @@ impl SendQueues {
         None
     }
 
-    /// The next command. None closes the queue, so pass each command on before the next call.
+    /// Takes the next command. Returning `None` removes the queue, so submit each command before
+    /// the next call.
     pub(crate) fn pop(&self, conversation: &ConversationId) -> Option<QueuedCommand> {
         let mut queues = self.queues();
         let next = queues.get_mut(conversation)?.pop_front();

@@ -1,12 +1,13 @@
 use wire::ConversationId;
 use wire::limits::TYPING_INTERVAL_MS;
 
-/// When a session last said that its user writes, and where.
+/// The conversation and time of a session's last forwarded typing signal.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Typing(Option<(ConversationId, u64)>);
 
 impl Typing {
-    /// Whether it is news: writing is told once in a while, and that it has ended once.
+    /// Returns whether to forward a typing signal. Starts are forwarded at most once per
+    /// [`TYPING_INTERVAL_MS`], and a stop only after a start.
     pub(crate) fn should_forward(
         &mut self,
         conversation: ConversationId,
@@ -38,10 +39,10 @@ mod tests {
     }
 
     #[test]
-    fn writing_is_told_every_two_seconds_and_its_end_once() {
+    fn typing_is_forwarded_every_two_seconds_and_its_end_once() {
         let mut typing = Typing::default();
         let mut should_forward = |n, active, at| typing.should_forward(conversation(n), active, at);
-        assert!(!should_forward(1, false, 0), "nothing has begun");
+        assert!(!should_forward(1, false, 0), "typing has not started");
         assert!(should_forward(1, true, 0));
         assert!(!should_forward(1, true, 1_999));
         assert!(should_forward(1, true, 2_000));

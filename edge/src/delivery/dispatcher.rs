@@ -21,7 +21,7 @@ use crate::outbox::memory::Memory;
 use crate::route::feed::{Feed, Watches as _};
 use crate::route::{OwnerRequest, Route};
 
-/// Changes asked for at once to fill a hole.
+/// Maximum number of changes per query for a hole.
 const HOLE_CHANGES: u16 = 200;
 
 /// Receives the results of delivery that concern higher layers. It is called without any lock held.
@@ -78,8 +78,8 @@ impl Dispatcher {
         }
     }
 
-    /// A session is to get the events of a conversation. `guard` is dropped when it does, or may
-    /// not.
+    /// Subscribes a session to a conversation. `guard` is dropped once the subscription is
+    /// established or rejected.
     pub(crate) fn attach(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -94,10 +94,10 @@ impl Dispatcher {
         self.apply(effects);
     }
 
-    /// Changes after `ver` that the feed has left out.
+    /// Queries the changes that the feed has skipped.
     fn fill_hole(self: &Arc<Self>, hole: Hole) {
         let query = Query::Changes { after_ver: hole.after_ver, limit: HOLE_CHANGES };
-        // The route keeps what is not answered, so the answer must not keep the route.
+        // The route stores pending callbacks, so a strong reference would form a cycle.
         let dispatcher = Arc::downgrade(self);
         let reply = Box::new(move |result| {
             if let Some(dispatcher) = dispatcher.upgrade() {
@@ -162,7 +162,7 @@ impl Feed for Dispatcher {
         for (session, conversation, at_ver) in joins {
             let from = StartAt::After(at_ver.saturating_sub(1));
             self.attach(&session, conversation, from, None);
-            // The user knows already that they are in.
+            // The user has already seen the join in their own stream.
             self.route
                 .interest(&conversation, |interest| interest.note_shown(&conversation, at_ver));
         }

@@ -1,4 +1,4 @@
-//! What remains to be done after a change was delivered, once the lock of the interest is released.
+//! Work that delivery defers until the shard's lock is released.
 
 use std::sync::Arc;
 
@@ -9,28 +9,27 @@ use wire::{ConversationId, TenantId, UserId};
 use crate::client::Session;
 use crate::outbox::Bound;
 
-/// See the module.
 pub(crate) struct Effects {
-    /// How much an outbox takes.
+    /// The capacity of each outbox.
     pub(crate) bound: Bound,
     pub(crate) backfills: Vec<Backfill>,
-    /// Sessions whose user is now in a conversation, and the change there that made them a member.
+    /// Sessions whose user has joined a conversation, with the version of the join.
     pub(crate) joins: Vec<(Arc<Session>, ConversationId, u64)>,
     pub(crate) holes: Vec<Hole>,
-    /// Sessions that have a direct conversation with a user.
+    /// Sessions and the other member of one of their direct conversations.
     pub(crate) direct_peers: Vec<(Arc<Session>, UserId)>,
-    /// Sessions whose user lets others see more, or less.
+    /// Sessions whose user's privacy settings have changed.
     pub(crate) settings: Vec<Arc<Session>>,
-    /// Signals for the sessions of their own user, who is of this tenant.
+    /// Signals that go only to their sender's own sessions, with the sender's tenant.
     pub(crate) own_signals: Vec<(TenantId, Signalled)>,
 }
 
-/// A session is off the live events of a conversation. Bring it what came after `have`.
+/// A session was taken off the live feed of a conversation and needs the changes after `have`.
 pub(crate) struct Backfill {
     pub(crate) session: Arc<Session>,
     pub(crate) conversation: ConversationId,
     pub(crate) have: Place,
-    /// Its outbox was full.
+    /// Whether the cause was an outbox overflow.
     pub(crate) slow: bool,
 }
 
@@ -39,7 +38,7 @@ pub(crate) struct Backfill {
 pub(crate) struct Hole {
     pub(crate) conversation: ConversationId,
     pub(crate) after_ver: u64,
-    /// The number of the stream on which it was noticed.
+    /// The number of the stream on which the hole was detected.
     pub(crate) stream: u64,
 }
 

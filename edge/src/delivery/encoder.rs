@@ -1,5 +1,5 @@
-//! One change, many sessions: encoded once for each way of seeing it, and the same bytes for all of
-//! them.
+//! Encodes changes as client events. Each variant of a change is encoded once, and all sessions
+//! share the bytes.
 
 use std::cell::OnceCell;
 use std::sync::Arc;
@@ -27,14 +27,13 @@ use crate::outbox::memory::Memory;
 use crate::outbox::{self, Queued};
 use crate::route::homes::Homes;
 
-/// Encodes changes for clients.
 #[derive(Clone)]
 pub(crate) struct EventEncoder {
     names: Names,
     memory: Arc<Memory>,
 }
 
-/// Names of zones and regions, and where conversations live.
+/// Resolves the names of zones and regions, and the current homes of conversations.
 #[derive(Clone)]
 struct Names {
     world: Arc<World>,
@@ -46,13 +45,13 @@ impl EventEncoder {
         Self { names: Names { world, homes }, memory }
     }
 
-    /// A change that will be sent. Nothing is encoded before a session needs it.
+    /// Wraps a change for sending. Encoding is deferred until a session needs it.
     pub(crate) fn encode(&self, delivery: Delivery) -> EncodedEvent {
         let Self { names, memory } = self.clone();
         EncodedEvent { delivery, names, memory, frames: Default::default() }
     }
 
-    /// The view of a conversation as clients see it.
+    /// Converts the view of a conversation to its client representation.
     pub(crate) fn group(&self, view: &View) -> GroupPayload {
         group(&self.names, view)
     }
@@ -87,19 +86,18 @@ fn group(Names { world, homes }: &Names, view: &View) -> GroupPayload {
     }
 }
 
-/// How a change concerns a user.
+/// The effect of a change on a user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Viewpoint {
-    /// As everyone.
+    /// The same way as any other member.
     Member,
-    /// It made them a member, with this role.
+    /// The change added the user with this role.
     Added(Role),
-    /// It removed them.
+    /// The change removed the user.
     Removed,
 }
 
-/// One change and its encoded forms: as a member sees it, as one who joins in each role, as one who
-/// goes.
+/// A change with its lazily encoded variants, one for each [`Viewpoint`].
 pub(crate) struct EncodedEvent {
     delivery: Delivery,
     names: Names,
@@ -108,10 +106,9 @@ pub(crate) struct EncodedEvent {
 }
 
 impl EncodedEvent {
-    /// How a change of members concerns a user.
     fn viewpoint(&self, user: &UserId) -> Viewpoint {
         match &self.delivery.change.event {
-            // All lists are sorted.
+            // The member lists are sorted.
             Event::Created(created) => match role_in(&created.members, user) {
                 Some(role) => Viewpoint::Added(role),
                 None => Viewpoint::Member,
@@ -145,7 +142,7 @@ impl EncodedEvent {
         }
     }
 
-    /// Queues it for one session, within the bound of `effects`.
+    /// Queues the event for one session, within the bound of `effects`.
     pub(crate) fn send(&self, session: &Arc<Session>, effects: &mut Effects) -> Pushed {
         let Change { conversation, event, .. } = &*self.delivery.change;
         if let Event::Joined(joined) = event {
@@ -159,7 +156,8 @@ impl EncodedEvent {
         let Some(frame) = self.seen_by(&session.actor.user) else { return Pushed::Queued };
         let seq = event.message().map_or(0, |message| message.seq);
         let queued = Queued { conversation: Some(*conversation), seq, frame };
-        // What a slow device misses of its user's own stream it reads when it starts again.
+        // Events of the user's own stream may be dropped for a slow client, which reloads that
+        // state when it restarts.
         let is_own_stream = conversation.kind == ConversationKind::User;
         let lane = if is_own_stream { Lane::Receipts } else { Lane::Messages };
         match session.outbox.push_to(lane, queued, effects.bound) {
@@ -170,7 +168,7 @@ impl EncodedEvent {
         }
     }
 
-    /// As a stream would bring it to this user; none: it would not.
+    /// Returns the frame for a user, or `None` if the change is invisible to them.
     pub(crate) fn seen_by(&self, user: &UserId) -> Option<Encoded> {
         let Change { conversation, event, .. } = &*self.delivery.change;
         let viewpoint = match event.audience(conversation.kind) {
@@ -184,7 +182,8 @@ impl EncodedEvent {
         self.frame(viewpoint)
     }
 
-    /// A reader hears all about themself, and little of the others ([`channel`]).
+    /// In a channel, a user sees all changes about themselves but few about others; see
+    /// [`channel`].
     fn seen_in_channel(&self, user: &UserId) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
         if let Event::MembersChanged(changed) = &change.event {
@@ -215,7 +214,7 @@ impl EncodedEvent {
         self.frames[form].get_or_init(|| self.encode(viewpoint)).clone()
     }
 
-    /// None when the owner left out what clients are to be shown.
+    /// Returns `None` if the event needs a view and the owner did not send one.
     fn encode(&self, viewpoint: Viewpoint) -> Option<Encoded> {
         let Delivery { change, view } = &self.delivery;
         if let Some(encoded) = self.without_view() {
@@ -225,7 +224,7 @@ impl EncodedEvent {
             tracing::error!(
                 conversation = %change.conversation,
                 ver = change.ver,
-                "the owner sent a change of members without the view, clients are not told"
+                "dropping a membership event because the owner sent no view"
             );
             return None;
         };
@@ -245,8 +244,8 @@ impl EncodedEvent {
         })
     }
 
-    /// What is the same for everyone, and needs no view: a message, what became of one, a setting, an
-    /// entry of a user's own stream.
+    /// Encodes the events that are the same for every user and need no view: messages and their
+    /// amendments, settings, and entries of a user's own stream.
     fn without_view(&self) -> Option<Encoded> {
         let change = &self.delivery.change;
         Some(match &change.event {
@@ -293,7 +292,7 @@ impl EncodedEvent {
         })
     }
 
-    /// An entry of a user's own stream, which is no conversation to them.
+    /// Encodes an entry of a user's own stream, whose conversation ID is hidden from clients.
     fn personal<P: Serialize>(
         &self,
         kind: &'static str,
@@ -311,7 +310,7 @@ impl EncodedEvent {
     }
 }
 
-/// The role of a user in a sorted list.
+/// Looks up a user's role in a sorted list.
 fn role_in(list: &[(UserId, Role)], user: &UserId) -> Option<Role> {
     let at = list.binary_search_by(|(listed, _)| listed.cmp(user)).ok()?;
     Some(list[at].1)
@@ -361,7 +360,7 @@ fn left(change: &Change) -> LeftPayload {
     LeftPayload { ver: change.ver, epoch: change.epoch.0, by }
 }
 
-/// What changed and nothing else: it goes to every member, so it must not grow with their number.
+/// Builds a delta. It goes to every member, so its size must not grow with the member count.
 fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
     let mut payload = UpdatedPayload::new(change);
     if let Event::MovedIn(_) = change.event {
@@ -372,7 +371,7 @@ fn updated(names: &Names, change: &Change, view: &View) -> UpdatedPayload {
     payload
 }
 
-/// Members after a change. A view may be of a later moment.
+/// Returns the member count after a change. The view may be newer than the change.
 fn members_after(change: &Change, view: &View) -> u32 {
     match &change.event {
         Event::Created(created) => u32::try_from(created.members.len()).unwrap_or(u32::MAX),
@@ -399,7 +398,7 @@ impl Delivered for EncodedEvent {
     }
 }
 
-/// Tells a session that it is behind in a conversation, after what it had until `have_seq`.
+/// Sends a `behind` notice for the messages after `have_seq` up to `to_seq`.
 pub(crate) fn notify_behind(
     session: &Session,
     conversation: ConversationId,

@@ -1,9 +1,9 @@
-//! Reads what a session may see in the nearest region that holds it, and not at its home: every
-//! region of a zone has the rows of its conversations.
+//! Serves reads from the nearest replica where possible. Every region of a zone stores the zone's
+//! conversations.
 //!
-//! The owner alone says who is a member. So a replica is asked only for users whose sessions get the
-//! conversation now, and only for what these have seen of it: a page never shows less than that, and
-//! nothing that came after it. Whatever a replica cannot answer, the home is asked.
+//! Only the owner knows the current members, so a replica is used only for users with a live
+//! session in the conversation. It is read as of the last change that those sessions have received,
+//! so a page is neither older nor newer than the live feed. All other reads go to the home.
 
 use std::time::Duration;
 
@@ -15,17 +15,18 @@ use super::dispatcher::Dispatcher;
 use crate::route::replicas::shown_ver;
 use crate::route::unavailable;
 
-/// A replica that takes longer is not waited for.
+/// Timeout for a replica read, after which the home is queried.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// A home that answers with an old state is asked so often. An idle owner reads its fence every second.
+/// Maximum number of attempts when the home returns stale data. An idle owner reads its fence once
+/// a second.
 const STALE_TRIES: usize = 12;
 
 const STALE_PAUSE: Duration = Duration::from_millis(250);
 
 impl Dispatcher {
-    /// A question of a user that any region with the rows can answer, and its answer, no older than
-    /// `at_least_ver` and than what the user's sessions here have seen.
+    /// Runs a user's query at a replica or at the home. The response is at least as new as
+    /// `at_least_ver` and as what the user's sessions at this edge have received.
     pub(crate) async fn read(
         &self,
         conversation: ConversationId,
@@ -41,8 +42,9 @@ impl Dispatcher {
         self.read_at_home(conversation, actor, query).await
     }
 
-    /// An owner that was replaced answers reads until it sees its fence. Its answer is known by a
-    /// `ver` below what this edge has shown. With `region` durability that may also be a true loss.
+    /// Reads from the home, and retries stale responses. A deposed owner serves reads until it sees
+    /// its fence, which shows as a `ver` below one that this edge has already shown. With `region`
+    /// durability a lower `ver` may be real data loss, so it is accepted.
     async fn read_at_home(
         &self,
         conversation: ConversationId,
@@ -65,8 +67,8 @@ impl Dispatcher {
         Err(unavailable())
     }
 
-    /// As [`Route::read`], a page of the user's inbox. It shows heads of other shards, which must be
-    /// as new as what the user's sessions here have seen.
+    /// Like [`Self::read`], for a page of the user's inbox. The page contains the heads of other
+    /// shards, which must be at least as new as what the user's sessions have received.
     pub(crate) async fn read_inbox(
         &self,
         own: ConversationId,
@@ -90,7 +92,7 @@ impl Dispatcher {
         self.route.query(own, Some(actor), query).await
     }
 
-    /// None: the home is to be asked.
+    /// Returns `None` if the home must be queried instead.
     async fn read_replica(
         &self,
         conversation: ConversationId,

@@ -1,4 +1,4 @@
-//! A session, as the rules of delivery see it.
+//! Adapts a session to the delivery rules, and reports the progress of its initial attach.
 
 use std::convert::Infallible;
 use std::sync::Arc;
@@ -12,25 +12,26 @@ use super::effects::Effects;
 use super::encoder::EncodedEvent;
 use crate::client::Session;
 
-/// What a starting session is told.
+/// A step in attaching a new session to its conversations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AttachProgress {
-    /// Its user is in this conversation, by the change `at_ver`.
+    /// The user has been a member of this conversation since `at_ver`.
     Member { conversation: ConversationId, at_ver: u64 },
-    /// The owner says where the conversation stands, and that the user may read it.
+    /// The owner has confirmed the membership and reported the conversation's head.
     Head { conversation: ConversationId, head: ChangeAt },
-    /// There are no more conversations, as the user's own stream stands at this `ver`.
+    /// All conversations have been listed, as of version `ver` of the user's own stream.
     Complete { stream: ConversationId, ver: u64 },
 }
 
-/// Held by everything that a starting session waits for. It is dropped when the owner has answered.
+/// Each operation that a new session waits for holds a clone, and drops it when the owner has
+/// responded.
 #[derive(Clone)]
 pub(crate) struct AttachGuard {
     _held: mpsc::Sender<Infallible>,
     on_progress: ProgressCallback,
 }
 
-/// Takes what a starting session is told. It is called with locks held.
+/// Receives attach progress. It is called with locks held.
 pub(crate) type ProgressCallback = Arc<dyn Fn(AttachProgress) + Send + Sync>;
 
 impl AttachGuard {
@@ -54,7 +55,7 @@ impl Recipient {
         Self { session, guard }
     }
 
-    /// Its session gets the events of a conversation, which stands there.
+    /// Reports that the session is attached to a conversation at `head`.
     pub(super) fn report(&self, conversation: ConversationId, head: ChangeAt) {
         if let Some(guard) = &self.guard {
             guard.report(AttachProgress::Head { conversation, head });

@@ -1,11 +1,10 @@
-//! The conversations of a shard whose changes come through a feed relay: what this edge asks there.
-//! To the relay's [stream](crate::route::feed_relay).
+//! Switches conversations between the shard owner and a feed relay.
 //!
-//! A conversation is first watched at the owner, who knows its past and its members. The relay then
-//! says after which change it sends everything. When this edge has delivered all up to there, it
-//! asks the owner to stop. If the relay fails, the owner is asked for everything after the last
-//! change delivered. So a relay opens no hole, and [`Watched`](conversation::delivery::Watched)
-//! drops what comes twice.
+//! A conversation is first watched at the owner, which has its history and members. The relay then
+//! reports the version after which it sends every change. Once this edge has delivered up to that
+//! version, it unwatches at the owner. If the relay fails, the edge watches at the owner again from
+//! the last delivered change. A relay therefore causes no gap, and
+//! [`Watched`](conversation::delivery::Watched) drops duplicates.
 
 use std::collections::HashMap;
 
@@ -16,21 +15,21 @@ use wire::{ConversationId, ConversationKind};
 use super::Interest;
 use crate::route::feed::{RelayWatches, Watches as _};
 
-/// From where the changes of a conversation come.
+/// The source of a conversation's changes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Source {
     #[default]
     Owner,
-    /// From the owner; the relay was asked.
+    /// The owner, while a watch at the relay is pending.
     Requested,
-    /// From the owner, and everything after this change from the relay, too.
+    /// The owner, and also the relay for the changes after `after_ver`.
     Both {
         after_ver: u64,
     },
     Relay,
 }
 
-/// What is to be said to the relay.
+/// The watches to send to the relay, and those that await its response.
 #[derive(Default)]
 pub(super) struct ToRelay {
     watch: Vec<ConversationId>,
@@ -40,8 +39,8 @@ pub(super) struct ToRelay {
 }
 
 impl Interest {
-    /// The owner sends this conversation, and a relay could. A user's own stream is watched by the
-    /// one edge that they are at, so a relay would save nothing.
+    /// Queues a relay watch for a conversation that the owner sends. A user's own stream is usually
+    /// watched by only one edge, so a relay would save nothing.
     pub(super) fn want_relay(&mut self, conversation: ConversationId) {
         let Some(relay) = &mut self.relay else { return };
         let entry = self.conversations.get(&conversation);
@@ -52,7 +51,7 @@ impl Interest {
         }
     }
 
-    /// From now on the owner sends this conversation, or nobody does.
+    /// Stops receiving a conversation from the relay.
     pub(super) fn leave_relay(&mut self, conversation: &ConversationId) {
         let Some(entry) = self.conversations.get_mut(conversation) else { return };
         if std::mem::take(&mut entry.source) != Source::Owner
@@ -62,7 +61,7 @@ impl Interest {
         }
     }
 
-    /// Asks the owner to send no more of a conversation, once the relay sends all that is missing.
+    /// Unwatches a conversation at the owner once the relay covers all remaining changes.
     pub(super) fn leave_owner(&mut self, conversation: &ConversationId) {
         let Some(entry) = self.conversations.get_mut(conversation) else { return };
         if let Source::Both { after_ver } = entry.source

@@ -1,4 +1,5 @@
-//! How far the users here know a conversation: a page that they are shown is as of that.
+//! Tracks how far this edge's users have seen a conversation, so that reads are consistent with the
+//! live feed.
 
 use conversation::delivery::Place;
 use wire::ConversationId;
@@ -9,14 +10,15 @@ use super::Interest;
 use super::recipient::Recipient;
 
 impl Interest {
-    /// The last change that anybody here has got, or was shown in an answer; 0 without a session.
+    /// Returns the highest version that any client here has received in an event or response, or 0
+    /// if the conversation is not watched.
     pub(crate) fn shown(&self, conversation: &ConversationId) -> u64 {
         let entry = self.conversations.get(conversation);
         entry.map_or(0, |entry| entry.watched.last().unwrap_or(0).max(entry.shown_ver))
     }
 
-    /// Up to which change a user knows a conversation, if all of their sessions here get what comes
-    /// now. None: the user may not be a member, or has seen more than was delivered.
+    /// Returns the position that a user has seen, if all their sessions here are live. Returns
+    /// `None` if the user may not be a member, or may have seen more than the feed has delivered.
     pub(crate) fn seen_by(&self, conversation: &ConversationId, user: &Actor) -> Option<AsOf> {
         let entry = self.conversations.get(conversation)?;
         let is_theirs = |Recipient { session, .. }: &Recipient| {

@@ -1,5 +1,5 @@
-//! What the user of a session lets others see. It stands in their own stream, and is read when the
-//! session starts and whenever they change it.
+//! Loads a user's privacy settings from their own stream, when a session starts and whenever the
+//! settings change.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,12 +11,12 @@ use super::dispatcher::Dispatcher;
 use super::recipient::AttachGuard;
 use crate::client::{PrivacySettings, Session};
 
-/// Pause before a user's own stream is asked again after it has failed to answer.
+/// Delay before a failed read is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 impl Dispatcher {
-    /// Reads it, however long that takes. Until then the user is not there for others, and nobody
-    /// hears what they read. `guard` is dropped when it is known.
+    /// Loads the settings, retrying until the session ends. Until then the user appears offline and
+    /// their read receipts are hidden. `guard` is dropped when the settings are loaded.
     pub(crate) fn read_settings(
         self: &Arc<Self>,
         session: &Arc<Session>,
@@ -50,7 +50,7 @@ impl Dispatcher {
             }
             Ok(_) => None,
             Err(refusal) => {
-                tracing::debug!(session = session.number, code = %refusal.code, "the user's settings cannot be read, trying again");
+                tracing::debug!(session = session.number, code = %refusal.code, "failed to read the user's settings, retrying");
                 None
             }
         }

@@ -1,4 +1,4 @@
-//! Signals on their way from an owner to the sessions that are to hear of them.
+//! Delivers typing signals and receipts from an owner to sessions.
 
 use wire::client::event::{ReceiptKind, ReceiptPayload, TypingPayload, TypingState};
 use wire::limits::TYPING_MS;
@@ -15,21 +15,21 @@ use crate::outbox::lanes::Lane;
 use crate::outbox::{Bound, Queued};
 
 impl Interest {
-    /// A signal came from the owner.
+    /// Handles a signal from the owner.
     pub(crate) fn signal(&self, signalled: Signalled, effects: &mut Effects) {
         let conversation = signalled.conversation;
         if conversation.kind != ConversationKind::Channel {
             return self.signal_to(&conversation, &signalled, effects.bound);
         }
-        // It is one user's own cursor. Their stream finds their sessions without a search among
-        // all readers.
+        // In a channel, a signal is a user's own read position. Their own stream finds their
+        // sessions without scanning all readers.
         let entry = self.conversations.get(&conversation);
         if let Some(reader) = entry.and_then(|entry| entry.watched.live().next()) {
             effects.own_signals.push((reader.session.actor.tenant.clone(), signalled));
         }
     }
 
-    /// Offers a signal to the live sessions of `watched`, as far as they have room.
+    /// Queues a signal for the live sessions of `watched` that have space for it.
     pub(crate) fn signal_to(&self, watched: &ConversationId, signalled: &Signalled, bound: Bound) {
         let Some(entry) = self.conversations.get(watched) else { return };
         let Some((lane, frame)) = encode(signalled) else { return };
@@ -48,7 +48,7 @@ impl Interest {
     }
 }
 
-/// As clients see it; none for one that this version does not know.
+/// Encodes a signal for clients. Returns `None` for an unknown kind.
 fn encode(signalled: &Signalled) -> Option<(Lane, Encoded)> {
     let conversation = Some(signalled.conversation.to_string());
     match &signalled.signal {
@@ -68,7 +68,6 @@ fn encode(signalled: &Signalled) -> Option<(Lane, Encoded)> {
     }
 }
 
-/// How far the user of a receipt is.
 fn encode_receipt(signalled: &Signalled, kind: ReceiptKind, seq: u64) -> Encoded {
     let payload = ReceiptPayload { user_id: signalled.user.to_string(), kind, seq };
     frame::notice("receipt", Some(signalled.conversation.to_string()), payload)

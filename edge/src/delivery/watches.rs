@@ -10,7 +10,7 @@ use super::relayed::Source;
 use super::{Entry, Interest};
 use crate::route::feed::Watches;
 
-/// Users named in one watch; more are asked about in the next.
+/// Maximum number of users in one watch. The rest follow in further watches.
 const USERS_PER_WATCH: usize = 1_000;
 
 impl Watches for Interest {
@@ -37,7 +37,7 @@ impl Watches for Interest {
         while frames.len() < limit {
             let Some(conversation) = self.dirty.pop() else { break };
             let Some(entry) = self.conversations.get_mut(&conversation) else { continue };
-            // Odd: the even ones are those of commands and queries.
+            // Watches have odd request IDs; commands and queries have even ones.
             let rid = self.next_rid * 2 + 1;
             self.next_rid += 1;
             let Question { after_ver, after_epoch, users, more } =
@@ -120,8 +120,8 @@ impl Watches for Interest {
                 Some(entry) if entry.watched.is_unused() => {
                     if now.duration_since(since) >= linger {
                         self.leave_relay(&conversation);
-                        // What no stream was asked for needs no taking back, and so the queue stays
-                        // short without one.
+                        // Only an established watch needs an unwatch. This keeps the queue short
+                        // while no stream is open.
                         if self
                             .conversations
                             .remove(&conversation)
@@ -152,13 +152,13 @@ impl Watches for Interest {
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// A fault that the simulator injects to test its checker. Always false in other builds.
 fn loses_interest() -> bool {
     fail::fail_point!("interest-lost", |_| true);
     false
 }
 
-/// As [`loses_interest`].
+/// Like [`loses_interest`].
 fn follows_no_move() -> bool {
     fail::fail_point!("move-not-followed", |_| true);
     false

@@ -23,18 +23,18 @@ pub(crate) struct FromLoopback;
 #[derive(Clone, Copy)]
 pub(crate) struct ForwardedFor(pub(crate) Option<IpAddr>);
 
-/// Checks the token of a request, then whether this edge may serve its tenant, then whether it
-/// serves anyone, then the user's standing. A connection with a good token keeps its place.
+/// Verifies the request's token, then checks residency, draining, the rate limit and the account. A
+/// valid token also marks the connection as authenticated.
 ///
 /// # Errors
-/// What to answer.
+/// The response to send.
 pub(crate) async fn authenticate(
     shared: &Arc<Shared>,
     endpoint: Endpoint,
     headers: &HeaderMap,
     extensions: &Extensions,
 ) -> Result<auth::Claims, Refused> {
-    // On a connection that many share each request is an arrival.
+    // On a proxy's shared connection, each request counts as a new unauthenticated client.
     let address = forwarded_for(extensions)?;
     let unauthenticated = address
         .map(|address| shared.admission.addresses.track_unauthenticated(address))
@@ -65,14 +65,15 @@ pub(crate) async fn authenticate(
     Ok(claims)
 }
 
-/// The request's connection is a stranger's no longer.
+/// Marks the request's connection as authenticated.
 pub(crate) fn mark_authenticated(extensions: &Extensions) {
     if let Some(connection) = extensions.get::<Arc<Connection>>() {
         connection.mark_authenticated();
     }
 }
 
-/// The token of a request: as Bearer or, for a stream, as a subprotocol. Never from the URL.
+/// Returns the bearer token or, for a stream, a token offered as a subprotocol. Tokens are never
+/// read from the URL.
 pub(crate) fn token(headers: &HeaderMap, endpoint: Endpoint) -> Option<&str> {
     let bearer =
         headers.get(AUTHORIZATION).and_then(|value| value.to_str().ok()).and_then(|value| {
@@ -93,7 +94,9 @@ pub(crate) fn subprotocols(headers: &HeaderMap) -> impl Iterator<Item = &str> {
 /// Returns the client address if the request arrived on a proxy's shared connection.
 pub(crate) fn forwarded_for(extensions: &Extensions) -> Result<Option<IpAddr>, Refused> {
     let Some(ForwardedFor(address)) = extensions.get() else { return Ok(None) };
-    address.map(Some).ok_or_else(|| Refused::bad_request("X-Forwarded-For is no list of addresses"))
+    address
+        .map(Some)
+        .ok_or_else(|| Refused::bad_request("X-Forwarded-For must be a list of IP addresses"))
 }
 
 #[cfg(test)]
@@ -105,7 +108,7 @@ mod tests {
     }
 
     #[test]
-    fn a_token_comes_as_bearer_or_as_a_subprotocol_of_a_stream() {
+    fn a_token_is_read_from_the_bearer_header_or_a_stream_subprotocol() {
         let bearer = headers(&[(AUTHORIZATION, "bearer abc")]);
         assert_eq!(token(&bearer, Endpoint::Api), Some("abc"));
         let offered = headers(&[(SEC_WEBSOCKET_PROTOCOL, "hearth.v1, hearth.token.a.b.c")]);

@@ -1,5 +1,5 @@
-//! The bytes of an HTTP connection, with deadlines: a head must come in time, an idle connection
-//! ends, and a client must take what it is sent. A body has its deadline where it is read.
+//! Enforces the request-head, idle and write deadlines of an HTTP connection. The body deadline is
+//! enforced where the body is read.
 
 use std::io::{self, IoSlice};
 use std::pin::Pin;
@@ -14,7 +14,6 @@ use crate::admission::connections::Connection;
 use crate::admission::min_rate::{MinRate, ReadProgress};
 use crate::options::Limits;
 
-/// The deadlines of a connection.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Deadlines {
     head: MinRate,
@@ -22,27 +21,27 @@ pub(super) struct Deadlines {
     write: Duration,
 }
 
-/// See the module.
+/// A stream that fails with `TimedOut` when a deadline passes.
 pub(crate) struct DeadlineIo<S> {
     io: S,
     connection: Arc<Connection>,
     deadlines: Deadlines,
     phase: ReadPhase,
-    /// The requests that [`Self::phase`] knows of.
+    /// The connection's request count when `phase` was last updated.
     requests: u32,
-    /// Runs while nothing comes that must come.
+    /// Runs while a read is pending and has a deadline.
     read_timer: Option<Pin<Box<Sleep>>>,
-    /// Runs while the client takes nothing.
+    /// Runs while a write is blocked.
     write_timer: Option<Pin<Box<Sleep>>>,
 }
 
 enum ReadPhase {
     Head(ReadProgress),
-    /// A request is answered, or its body is on its way.
+    /// A request body is being read, or a response is being sent.
     Busy,
-    /// Between two requests.
+    /// Between requests, since the given time.
     Idle(Instant),
-    /// Watched elsewhere: over HTTP/2 bytes that come say nothing of requests.
+    /// HTTP/2 has its own watchdog, because its reads do not correspond to requests.
     Unwatched,
 }
 
@@ -64,17 +63,16 @@ impl<S> DeadlineIo<S> {
         Self { io, connection, deadlines, phase, requests: 0, read_timer, write_timer }
     }
 
-    /// With no deadline but that of writing.
+    /// Creates a stream with only a write deadline.
     pub(super) fn unwatched(io: S, connection: Arc<Connection>, deadlines: Deadlines) -> Self {
         Self { phase: ReadPhase::Unwatched, ..Self::new(io, connection, deadlines) }
     }
 
-    /// Without the deadlines.
     pub(crate) fn into_inner(self) -> S {
         self.io
     }
 
-    /// What HTTP has made of the bytes since the last look.
+    /// Updates the phase from the requests that hyper has started or completed.
     fn update_phase(&mut self) {
         if matches!(self.phase, ReadPhase::Unwatched) {
             return;
@@ -102,7 +100,7 @@ impl<S> DeadlineIo<S> {
         }
     }
 
-    /// Nothing has come. Ready when that is too much.
+    /// Called when a read is pending. Ready when the read deadline has passed.
     fn poll_read_deadline(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         self.connection.note_waiting();
         self.connection.wake_when_idle(cx);
@@ -123,7 +121,7 @@ impl<S> DeadlineIo<S> {
         timer.as_mut().poll(cx).map(|()| count_timeout(kind))
     }
 
-    /// The client has taken nothing. Ready when that is too much.
+    /// Called when a write is blocked. Ready when the write deadline has passed.
     fn poll_stalled<T>(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<T>> {
         let write = self.deadlines.write;
         let timer = self.write_timer.get_or_insert_with(|| Box::pin(tokio::time::sleep(write)));

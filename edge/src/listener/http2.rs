@@ -1,9 +1,8 @@
-//! HTTP/2 on a connection that has chosen it: the same requests, several at a time. WebSockets stay
-//! on HTTP/1.1.
+//! Serves HTTP/2 connections. WebSockets remain on HTTP/1.1.
 //!
-//! Flow control is the client's: it may leave an answer where it is for as long as it likes, while
-//! the connection itself moves. So each answer has a deadline of its own, and it counts as open
-//! until its last bytes are on their way.
+//! Flow control lets a client stall one response indefinitely while the connection makes progress.
+//! Each response therefore has its own write deadline, and counts as open until its last bytes have
+//! been sent.
 
 use std::collections::HashMap;
 use std::pin::pin;
@@ -23,15 +22,15 @@ use crate::admission::connections::{Connection, OpenRequest};
 use crate::admission::counted_stream::CountedStream;
 use crate::options::Limits;
 
-/// An answer is sent in pieces of so many bytes: whoever takes one in time is not late.
+/// Responses are sent in chunks of this size. Each sent chunk resets the write deadline.
 const CHUNK_BYTES: usize = 4 * 1024;
-/// What waits of one answer for the client's window, bytes.
+/// Maximum bytes of one response that are buffered while waiting for the client's window.
 const SEND_BYTES_MAX: u32 = 16 * 1024;
-/// What a client may send of one body, and of all, before it is read, bytes.
+/// The receive windows for one request body and for the whole connection.
 const STREAM_WINDOW_BYTES: u32 = 64 * 1024;
 const CONNECTION_WINDOW_BYTES: u32 = 256 * 1024;
 
-/// Serves a connection until it ends, is idle, or leaves an answer where it is.
+/// Serves a connection until it closes, goes idle or stalls a response.
 pub(super) async fn serve(
     tasks: Tasks,
     connection: Arc<Connection>,
@@ -62,7 +61,7 @@ pub(super) async fn serve(
             }
         }
     }
-    // A request that is on its way is answered, or known not to have been looked at.
+    // After GOAWAY, each request in flight is either served or known to be unprocessed.
     served.as_mut().graceful_shutdown();
     if let Ok(served) = tokio::time::timeout(write, served).await {
         note_end(served);
@@ -75,7 +74,7 @@ fn note_end(served: hyper::Result<()>) {
     }
 }
 
-/// Each request of a connection is a task of the edge.
+/// Spawns each stream as a supervised task.
 #[derive(Clone)]
 struct StreamExecutor(Tasks);
 
@@ -85,7 +84,7 @@ impl<F: Future<Output = ()> + Send + 'static> hyper::rt::Executor<F> for StreamE
     }
 }
 
-/// The deadlines of a connection.
+/// Enforces the deadlines of a connection.
 struct Watchdog {
     connection: Arc<Connection>,
     unsent: Arc<Unsent>,
@@ -95,7 +94,7 @@ struct Watchdog {
 }
 
 impl Watchdog {
-    /// Resolves when the client is too slow: with what it owes.
+    /// Resolves with the metric label of the first deadline that passes.
     async fn expired(self) -> &'static str {
         let (mut seen, mut idle_since) = (0, Instant::now());
         loop {
@@ -112,7 +111,7 @@ impl Watchdog {
             if idle_deadline <= now {
                 return kind;
             }
-            // Whatever begins meanwhile is seen then.
+            // Wake at least once per write timeout to notice new responses.
             let next = idle_deadline.min(now + self.write);
             let next = stalled.map_or(next, |stalled| stalled.min(next));
             tokio::select! {
@@ -123,19 +122,19 @@ impl Watchdog {
     }
 }
 
-/// The answers of a connection that the client has not taken yet.
+/// The responses of a connection that the client has not fully received.
 #[derive(Default)]
 pub(super) struct Unsent(Mutex<Responses>);
 
 #[derive(Default)]
 struct Responses {
     next_id: u64,
-    /// Pieces under way of each answer, and when it last moved.
+    /// For each response, the number of chunks in flight and the time of its last progress.
     pending: HashMap<u64, (u32, Instant)>,
 }
 
 impl Unsent {
-    /// When the answer that has not moved for the longest did so last.
+    /// Returns the time of the last progress of the most stalled response.
     fn since(&self) -> Option<Instant> {
         self.lock().pending.values().map(|(_, progressed_at)| *progressed_at).min()
     }
@@ -145,7 +144,7 @@ impl Unsent {
     }
 }
 
-/// One answer on its way; its request is open as long as a piece is.
+/// Keeps a request open while any chunk of its response is in flight.
 pub(super) struct ResponseInFlight {
     unsent: Arc<Unsent>,
     number: u64,
@@ -161,7 +160,7 @@ impl ResponseInFlight {
         Arc::new(Self { unsent, number, _open: open })
     }
 
-    /// The next piece of an answer.
+    /// Splits the next chunk off `rest` and tracks it.
     pub(super) fn chunk(self: &Arc<Self>, rest: &mut Bytes) -> Bytes {
         let bytes = rest.split_to(rest.len().min(CHUNK_BYTES));
         let mut responses = self.unsent.lock();

@@ -1,4 +1,5 @@
-//! Proxies in front of an edge, which tell whose connection it is. Nobody else is believed.
+//! Trusted proxies, which forward the client's address. Forwarded addresses from other peers are
+//! ignored.
 
 use std::io;
 use std::net::{IpAddr, SocketAddr};
@@ -9,28 +10,29 @@ use ppp::v2::{Addresses, Command, Header};
 use tokio::io::{AsyncRead, AsyncReadExt as _};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
-/// Before the length of the rest.
+/// The size of the fixed part of a PROXY v2 header, which ends with the length of the rest.
 const HEAD_BYTES: usize = 16;
-/// Addresses, and what proxies like to add, bytes.
+/// Maximum size of the addresses and TLVs that follow.
 const REST_BYTES_MAX: usize = 2 * 1024;
 
-/// The proxies in front of an edge.
+/// The trusted proxies in front of an edge.
 #[derive(Clone, Debug, Default)]
 pub struct Proxies {
-    /// Where they are. Nobody is one if this is empty.
+    /// The networks of the proxies. If empty, no peer is trusted.
     pub networks: Vec<IpNet>,
-    /// How they tell a client's address.
+    /// The header that carries the client's address.
     pub tell: ProxiesTell,
 }
 
-/// How proxies tell a client's address.
+/// The header in which proxies forward the client's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ProxiesTell {
-    /// By a PROXY protocol header, version 2, before all else. A connection without one is closed.
+    /// A PROXY protocol version 2 header at the start of the connection. Connections without one
+    /// are closed.
     #[default]
     ProxyV2,
-    /// By `X-Forwarded-For`. A proxy's connections are then shared by many, and only sessions count
-    /// for an address.
+    /// The `X-Forwarded-For` header. Clients share the proxy's connections, so only their sessions
+    /// count against the connection limit of an address.
     ForwardedFor,
 }
 
@@ -40,13 +42,14 @@ impl Proxies {
         self.networks.iter().any(|network| network.contains(&address))
     }
 
-    /// How this peer tells for whom it speaks; none when it is no proxy.
+    /// Returns how a peer forwards client addresses, or `None` if it is not a trusted proxy.
     pub(super) fn header_of(&self, peer: IpAddr) -> Option<ProxiesTell> {
         self.has(peer).then_some(self.tell)
     }
 
-    /// For whom a proxy speaks: the last in the chain that is no proxy, for what stands before it
-    /// anybody can write. Without the header, the proxy itself. None when it is garbled.
+    /// Returns the last address in the chain that is not a trusted proxy; earlier entries can be
+    /// forged. Returns the proxy's address if there is no header, and `None` if the header is
+    /// malformed.
     pub(crate) fn forwarded_for(&self, proxy: IpAddr, headers: &HeaderMap) -> Option<IpAddr> {
         let mut client = proxy;
         for value in headers.get_all(FORWARDED_FOR).iter().rev() {
@@ -61,18 +64,18 @@ impl Proxies {
     }
 }
 
-/// An address, with or without a port.
+/// Parses an address with an optional port.
 fn address(text: &str) -> Option<IpAddr> {
     let bare = text.strip_prefix('[').and_then(|text| text.strip_suffix(']')).unwrap_or(text);
     let with_port = || text.parse().ok().map(|address: SocketAddr| address.ip());
     bare.parse().ok().or_else(with_port)
 }
 
-/// Reads the header of a proxy, and nothing beyond it. None: the proxy speaks for itself, as for a
-/// check of its own.
+/// Reads exactly the PROXY header and returns the client address. Returns `None` for the proxy's
+/// own connections, such as health checks.
 ///
 /// # Errors
-/// When there is none, or it is garbled.
+/// Fails if the header is missing or malformed.
 pub(crate) async fn read_header(
     stream: &mut (impl AsyncRead + Unpin),
 ) -> io::Result<Option<IpAddr>> {
@@ -119,7 +122,7 @@ mod tests {
     }
 
     #[test]
-    fn who_is_a_proxy_is_said_by_the_configuration() {
+    fn only_configured_networks_are_trusted_as_proxies() {
         for (peer, is_one) in [
             ("10.1.2.3", true),
             ("::ffff:10.1.2.3", true),
@@ -133,7 +136,7 @@ mod tests {
     }
 
     #[test]
-    fn of_a_chain_the_last_that_is_no_proxy_counts() {
+    fn the_client_is_the_last_untrusted_address_of_the_chain() {
         let proxy = "10.0.0.1".parse().unwrap();
         for (values, client) in [
             (&[][..], Some("10.0.0.1")),
@@ -184,7 +187,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn no_bytes_make_it_panic(command: u8, family: u8, rest in prop::collection::vec(any::<u8>(), 0..300)) {
+        fn arbitrary_headers_do_not_panic(command: u8, family: u8, rest in prop::collection::vec(any::<u8>(), 0..300)) {
             let _ = read(&header(command, family, &rest));
             let _ = read(&rest);
         }

@@ -1,5 +1,5 @@
-//! The requests of one HTTP connection: each is counted until its answer is complete, and a client
-//! that sends many without waiting for answers gets no more of them.
+//! Tracks the requests of one HTTP connection until their responses are complete, and closes a
+//! connection that pipelines too many.
 
 use std::convert::Infallible;
 use std::future::Future;
@@ -22,25 +22,25 @@ use crate::admission::connections::{Connection, OpenRequest};
 use crate::admission::too_many_unauthenticated;
 use crate::extract::authenticate::{ForwardedFor, FromLoopback};
 
-/// Hands the requests of one connection to the [API](crate::api).
+/// Passes the requests of one connection to the router.
 #[derive(Clone)]
 pub(super) struct RequestService {
     pub(super) router: Router,
     pub(super) connection: Arc<Connection>,
-    /// The proxy whose connection it is, and who speaks for many on it.
+    /// The proxy's address and the trusted networks, if clients share this connection through
+    /// `X-Forwarded-For`.
     pub(super) forwarded_by: Option<(IpAddr, Arc<Proxies>)>,
-    /// Its client is on this machine.
     pub(super) local: Option<FromLoopback>,
-    /// Its address has sent too many strangers: it is told so, and no more.
+    /// Whether the address has too many unauthenticated connections. Requests then get only a 429.
     pub(super) is_rejected: bool,
-    /// Requests without a pause; then the connection closes.
+    /// The number of pipelined requests after which the connection is closed.
     pub(super) pipelined_max: u32,
-    /// Of HTTP/2: what its client has not taken yet.
+    /// The responses in flight. Set only for HTTP/2.
     pub(super) unsent: Option<Arc<Unsent>>,
 }
 
-/// The body of an answer. The request is open until it is dropped, and over HTTP/2 until its last
-/// piece is.
+/// A response body that keeps its request open until it is dropped or, for HTTP/2, until its last
+/// chunk is.
 pub(super) struct ResponseBody {
     body: Body,
     tracking: Tracking,
@@ -50,7 +50,7 @@ enum Tracking {
     Whole(#[expect(dead_code, reason = "held, not read")] OpenRequest),
     Chunked {
         sending: Arc<ResponseInFlight>,
-        /// What is left of the body's last frame.
+        /// The unsent part of the body's current frame.
         rest: Bytes,
     },
 }
@@ -100,7 +100,7 @@ impl hyper::service::Service<Request<Incoming>> for RequestService {
                 true => too_many_unauthenticated().into_response(),
                 false => router.call(request).await?,
             };
-            // The next request of a proxy is somebody else's.
+            // Do not throttle a shared connection, whose next request may be another client's.
             connection
                 .set_throttled(!is_shared && response.status() == StatusCode::TOO_MANY_REQUESTS);
             let is_exhausted = connection.is_exhausted();

@@ -1,8 +1,9 @@
-//! Session tickets that every edge of a region can open: a client that comes back, here or at the
-//! next edge, shows one instead of a full handshake.
+//! TLS session tickets that every edge of a region can decrypt, so that a client can resume at any
+//! of them without a full handshake.
 //!
-//! A ticket carries the time of its making, and is sealed with a key of its own, derived from a
-//! secret that the edges share. So no counter has to be shared, and no nonce can meet another.
+//! Each ticket carries its issue time and is encrypted with its own key, derived from a shared
+//! secret and a random salt. The edges therefore need no shared counter, and a nonce is never
+//! reused with a key.
 
 use std::fmt;
 
@@ -12,13 +13,12 @@ use ring::rand::{SecureRandom as _, SystemRandom};
 use rustls::server::ProducesTickets;
 use tasks::clock::unix_time;
 
-/// A ticket is good for so long.
 const LIFETIME_S: u32 = 12 * 3_600;
-/// The clocks of two edges differ by at most so much.
+/// The tolerated clock difference between edges.
 const CLOCK_SKEW_S: u64 = 60;
-/// Secrets at once: the current one, the one before, the one to come.
+/// Maximum number of secrets, enough for the previous, current and next one during a rotation.
 pub(super) const SECRETS_MAX: usize = 4;
-/// Characters of a secret.
+/// Minimum length of a secret.
 pub(super) const SECRET_BYTES_MIN: usize = 32;
 
 const NAME_BYTES: usize = 8;
@@ -26,15 +26,14 @@ const TIME_BYTES: usize = 8;
 const SALT_BYTES: usize = 16;
 const HEAD_BYTES: usize = NAME_BYTES + TIME_BYTES + SALT_BYTES;
 
-/// See the module.
 pub(crate) struct Tickets {
-    /// The first seals; all of them open.
+    /// The first secret encrypts, and all of them decrypt.
     secrets: Vec<Secret>,
     random: SystemRandom,
 }
 
 struct Secret {
-    /// Which one a ticket was sealed with; it tells nothing about the secret.
+    /// Identifies the secret in a ticket without revealing it.
     name: [u8; NAME_BYTES],
     prk: Prk,
 }
@@ -55,14 +54,14 @@ impl Secret {
     }
 }
 
-/// Each key seals one ticket.
+/// A constant nonce is safe because each key encrypts only one ticket.
 fn nonce() -> Nonce {
     Nonce::assume_unique_for_key([0; NONCE_LEN])
 }
 
 impl Tickets {
-    /// With the secrets of a region, the current one first; without any, with one of its own, so
-    /// that tickets are good at this edge alone.
+    /// Uses the region's secrets, current one first. Without secrets it generates one, and tickets
+    /// are valid only at this edge.
     pub(crate) fn new(secrets: &[&str]) -> Option<Self> {
         let random = SystemRandom::new();
         let secrets = if secrets.is_empty() {
@@ -143,7 +142,7 @@ mod tests {
     }
 
     #[test]
-    fn edges_that_share_a_secret_open_each_others_tickets_also_while_it_changes() {
+    fn edges_with_a_shared_secret_accept_each_others_tickets_during_rotation() {
         let ticket = of(&[OLD]).seal(b"session", NOW_S).unwrap();
         for edge in [of(&[OLD]), of(&[OLD, NEW]), of(&[NEW, OLD])] {
             assert_eq!(edge.open(&ticket, NOW_S).as_deref(), Some(&b"session"[..]));
@@ -157,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn a_ticket_that_is_old_changed_or_cut_is_none() {
+    fn an_expired_modified_or_truncated_ticket_is_rejected() {
         let edge = of(&[OLD]);
         let ticket = edge.seal(b"session", NOW_S).unwrap();
         let over = NOW_S + u64::from(LIFETIME_S);

@@ -1,5 +1,4 @@
-//! TLS 1.3 and 1.2 on the client port. From the [listener](super), a connection; what
-//! comes out is a stream like any other.
+//! TLS 1.3 and 1.2 termination for the client port.
 
 use std::sync::{Arc, PoisonError, RwLock};
 use std::time::Duration;
@@ -14,61 +13,60 @@ use tokio_rustls::TlsAcceptor;
 
 use super::tickets::{SECRET_BYTES_MIN, SECRETS_MAX, Tickets};
 
-/// What a client is still to be sent, encrypted, bytes: one record.
+/// Maximum encrypted bytes buffered for a client: one record.
 const SEND_BYTES_MAX: usize = 16 * 1024;
 
-/// How HTTP/2 is chosen in a handshake.
+/// The ALPN protocol ID of HTTP/2.
 const HTTP_2: &[u8] = b"h2";
 
-/// Which HTTP a client speaks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum HttpVersion {
-    /// 1.1: what everybody speaks who does not say more.
+    /// HTTP/1.1, the default without ALPN.
     Http1,
-    /// 2.
     Http2,
 }
 
-/// By what an edge proves its name to clients. Cheap to clone.
+/// The TLS configuration of an edge. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct Tls {
     config: Arc<ServerConfig>,
-    /// Seconds since 1970.
+    /// The certificate's expiry time, in Unix seconds.
     expires_s: i64,
 }
 
-/// Why an edge cannot prove its name with what it was given.
+/// An invalid TLS configuration.
 #[derive(Debug, thiserror::Error)]
 pub enum TlsError {
-    /// No certificate in the text.
+    /// The PEM text contains no valid certificate.
     #[error("no certificate in PEM")]
     Certificate,
-    /// No private key in the text.
+    /// The PEM text contains no valid private key.
     #[error("no private key in PEM")]
     Key,
-    /// Clients would refuse it.
+    /// The certificate has expired, so clients would reject it.
     #[error("the certificate has expired")]
     Expired,
-    /// Key and certificate do not fit, or their kind is unknown.
+    /// The key does not match the certificate, or its type is unsupported.
     #[error("certificate and key: {0}")]
     Unusable(#[from] rustls::Error),
-    /// The file of secrets is not as it should be.
+    /// The ticket secrets are invalid.
     #[error(
-        "session tickets need 1 to {SECRETS_MAX} secrets, one a line, of {SECRET_BYTES_MIN} characters or more"
+        "session tickets need 1 to {SECRETS_MAX} secrets, one per line, of \
+         {SECRET_BYTES_MIN} characters or more"
     )]
     Tickets,
-    /// The operating system has none.
+    /// The operating system's random number generator failed.
     #[error("no randomness")]
     Randomness,
 }
 
 impl Tls {
-    /// From PEM text: the chain, leaf first, and its key. `tickets` are the secrets that the edges
-    /// of a region share, one a line, the current one first; without them tickets are good at this
-    /// edge alone.
+    /// Parses a PEM certificate chain, leaf first, and its key. `tickets` holds the session ticket
+    /// secrets that the region's edges share, one per line with the current one first. Without
+    /// them, tickets are valid only at this edge.
     ///
     /// # Errors
-    /// When a part is missing, malformed or does not fit the others.
+    /// Fails if a part is missing, malformed or inconsistent with the others.
     pub fn from_pem(chain: &str, key: &str, tickets: Option<&str>) -> Result<Self, TlsError> {
         let chain = CertificateDer::pem_slice_iter(chain.as_bytes()).collect::<Result<Vec<_>, _>>();
         let chain = chain.map_err(|_| TlsError::Certificate)?;
@@ -89,12 +87,12 @@ impl Tls {
     }
 
     fn report_expiry(&self) {
-        #[expect(clippy::cast_precision_loss, reason = "a second in 285 million years")]
+        #[expect(clippy::cast_precision_loss, reason = "exact for the next 285 million years")]
         metrics::gauge!("hearth_edge_tls_certificate_expires_seconds").set(self.expires_s as f64);
     }
 }
 
-/// When a certificate ends.
+/// Returns a certificate's expiry time in Unix seconds.
 fn expires_s(certificate: &CertificateDer<'_>) -> Result<i64, TlsError> {
     let parsed = x509_parser::parse_x509_certificate(certificate);
     let (_, parsed) = parsed.map_err(|_| TlsError::Certificate)?;
@@ -110,7 +108,7 @@ fn secrets(tickets: Option<&str>) -> Result<Vec<&str>, TlsError> {
     is_valid.then_some(secrets).ok_or(TlsError::Tickets)
 }
 
-/// Makes handshakes with the certificate of the moment.
+/// Performs handshakes with the current certificate.
 pub(crate) struct TlsTerminator(RwLock<Tls>);
 
 impl TlsTerminator {
@@ -119,14 +117,14 @@ impl TlsTerminator {
         Self(RwLock::new(tls))
     }
 
-    /// The next handshakes are made with this; what is open stays.
+    /// Replaces the configuration for new handshakes.
     pub(crate) fn renew(&self, tls: Tls) {
         tls.report_expiry();
         *self.0.write().unwrap_or_else(PoisonError::into_inner) = tls;
     }
 
-    /// Waits for a client's handshake; none when it fails or is late. Strangers fail all the time:
-    /// they are counted, and are no line of the log.
+    /// Performs a handshake. Returns `None` if it fails or times out. Failures are common on a
+    /// public port, so they are counted and logged only at trace level.
     pub(super) async fn accept(
         &self,
         stream: net::Stream,

@@ -1,4 +1,4 @@
-//! A frame to clients, encoded once for all who get it, whatever their transport.
+//! A client frame that is encoded once for all recipients and transports.
 
 use std::sync::Arc;
 
@@ -8,14 +8,13 @@ use wire::client::Envelope;
 
 use super::memory::Memory;
 
-/// Kept free before the JSON: the longest header of an unmasked WebSocket frame.
+/// Space reserved before the JSON for the longest unmasked WebSocket frame header.
 const HEADROOM_BYTES: usize = 10;
-/// FIN and the opcode, in the first byte of a frame.
+/// The first byte of a text frame: FIN and the opcode.
 const TEXT: u8 = 0x81;
 
-/// JSON behind the header of a WebSocket frame. The header stands in the same buffer because the
-/// buffer is shared: most clients have a WebSocket, and one write without a copy serves each of
-/// them. Other transports take the JSON alone.
+/// JSON preceded by a WebSocket frame header. Most clients use WebSocket, and the shared buffer can
+/// be written to each of them without a copy. Other transports skip the header.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Encoded(Bytes);
 
@@ -25,29 +24,29 @@ impl Encoded {
         Self(Bytes::from(frame).slice(start..))
     }
 
-    /// An event, which may wait in many outboxes.
+    /// Encodes an event that may be queued in many outboxes, and charges it to `memory`.
     pub(crate) fn event<P: Serialize>(envelope: &Envelope<P>, memory: &Arc<Memory>) -> Self {
         let (frame, start) = frame(envelope);
         Self(memory.keep(frame).slice(start..))
     }
 
-    /// What one client weighs in a bound.
+    /// Returns the size that counts against an outbox's bound.
     pub(crate) fn len(&self) -> usize {
         self.0.len()
     }
 
-    /// As a WebSocket text frame.
+    /// Returns the WebSocket text frame.
     pub(crate) fn websocket(self) -> Bytes {
         self.0
     }
 
-    /// The JSON alone.
+    /// Returns the JSON without the frame header.
     pub(crate) fn json(&self) -> Bytes {
         self.0.slice(header_len(&self.0)..)
     }
 }
 
-/// The frame, and where it begins.
+/// Returns the buffer and the offset at which the frame starts.
 fn frame<P: Serialize>(envelope: &Envelope<P>) -> (Vec<u8>, usize) {
     let mut out = Vec::with_capacity(384);
     out.resize(HEADROOM_BYTES, 0);
@@ -56,8 +55,8 @@ fn frame<P: Serialize>(envelope: &Envelope<P>) -> (Vec<u8>, usize) {
     (out, start)
 }
 
-/// Puts the header of a text frame right before the payload, which starts at [`HEADROOM_BYTES`].
-/// Returns where the frame starts.
+/// Writes a text frame header directly before the payload, which starts at [`HEADROOM_BYTES`].
+/// Returns the offset of the header.
 fn write_header(out: &mut [u8]) -> usize {
     let len = out.len() - HEADROOM_BYTES;
     let (start, short) = match (u8::try_from(len), u16::try_from(len)) {
@@ -76,7 +75,7 @@ fn write_header(out: &mut [u8]) -> usize {
     start
 }
 
-/// The length of the header that a frame begins with.
+/// Returns the length of a frame's header.
 fn header_len(frame: &[u8]) -> usize {
     match frame.get(1) {
         Some(127) => 10,
@@ -87,7 +86,7 @@ fn header_len(frame: &[u8]) -> usize {
 
 #[cfg(test)]
 impl Encoded {
-    /// So many bytes.
+    /// Creates a dummy frame of `len` bytes.
     pub(super) fn of(byte: u8, len: usize) -> Self {
         Self(Bytes::from(vec![byte; len]))
     }
@@ -98,7 +97,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_length_has_the_header_that_the_rfc_says() {
+    fn the_header_follows_the_rfc_for_every_length() {
         for (len, header) in
             [(1usize, 2usize), (60, 2), (126, 4), (65_535, 4), (65_536, 10), (70_000, 10)]
         {
@@ -116,7 +115,7 @@ mod tests {
     }
 
     #[test]
-    fn every_transport_finds_the_same_json() {
+    fn every_transport_gets_the_same_json() {
         for len in [1, 200, 70_000] {
             let body = "x".repeat(len);
             let envelope = Envelope {

@@ -1,4 +1,4 @@
-//! Frames to one client: answers, errors and notices, encoded. No transport is known here.
+//! Builds the responses, errors and notices for one client, independent of the transport.
 
 use serde::Serialize;
 use wire::client::Envelope;
@@ -7,18 +7,16 @@ use wire::command::Refusal;
 
 use super::encoded::Encoded;
 
-/// What a client frame had that its answer repeats.
+/// The fields of a client frame that its response repeats.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Echo {
     /// The frame's `id`.
     pub(crate) re: Option<String>,
-    /// Where.
     pub(crate) conversation_id: Option<String>,
-    /// The sender's name for the message.
     pub(crate) client_msg_id: Option<String>,
 }
 
-/// A frame that answers a client frame.
+/// Builds the response to a client frame.
 pub(crate) fn answer<P: Serialize>(kind: &str, echo: Echo, payload: P) -> Encoded {
     let Echo { re, conversation_id, client_msg_id } = echo;
     Encoded::new(&Envelope {
@@ -31,7 +29,7 @@ pub(crate) fn answer<P: Serialize>(kind: &str, echo: Echo, payload: P) -> Encode
     })
 }
 
-/// A frame of this session alone that answers nothing.
+/// Builds an unsolicited frame.
 pub(crate) fn notice<P: Serialize>(
     kind: &str,
     conversation_id: Option<String>,
@@ -40,14 +38,14 @@ pub(crate) fn notice<P: Serialize>(
     answer(kind, Echo { conversation_id, ..Echo::default() }, payload)
 }
 
-/// An `error`.
+/// Builds an `error` frame.
 pub(crate) fn error(echo: Echo, refusal: Refusal) -> Encoded {
     let Refusal { code, message, retry_after_ms } = refusal;
     answer("error", echo, ErrorPayload { code, message, retry_after_ms })
 }
 
-/// Names frames that are no changes of a conversation. Drawn, not counted: a count would be shared
-/// by all edges of a process, and no simulated run beside another could be repeated.
+/// Generates the ID of a frame that is not a change. IDs are random because a counter would be
+/// shared by all edges of a process, and concurrent simulator runs would not be reproducible.
 fn next_id() -> String {
     format!("e{:x}", rand::random::<u64>())
 }

@@ -1,6 +1,6 @@
-//! The events that wait for one client, in lanes by importance (DESIGN 3.4). When there is no room,
-//! typing goes first, then presence, then receipts. Messages never go: what does not fit is
-//! refused, and the session is behind.
+//! The queued events of one client, in lanes by priority. When space runs out, typing is dropped
+//! first, then presence, then receipts. Messages are never dropped: one that does not fit is
+//! rejected, and the session falls behind.
 
 use std::collections::VecDeque;
 
@@ -11,21 +11,21 @@ use super::memory::Load;
 use super::{Pushed, Queued};
 use crate::options::Limits;
 
-/// How important an event is: the first is the most.
+/// The priority of an event, highest first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Lane {
-    /// Changes of a conversation, and what tells of the outbox itself.
+    /// Conversation changes and control events.
     Messages,
     Receipts,
     Presence,
     Typing,
 }
 
-/// How many events may wait.
+/// The capacity of an outbox.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Bound {
     pub(crate) events: usize,
-    /// One event always fits.
+    /// An empty outbox accepts one event of any size.
     pub(crate) bytes: usize,
 }
 
@@ -35,22 +35,22 @@ impl Bound {
     }
 }
 
-/// Lanes that may lose what waits in them.
+/// The number of lanes whose events may be dropped.
 const LOSSY: usize = 3;
 
-/// See the module. A session that waits for nothing keeps nothing here.
+/// Allocates nothing while empty.
 #[derive(Default)]
 pub(super) struct Lanes {
     messages: VecDeque<Queued>,
-    /// Receipts, presence, typing.
+    /// The receipt, presence and typing lanes.
     lossy: Option<Box<[VecDeque<Queued>; LOSSY]>>,
     events: usize,
     bytes: usize,
-    /// The client does not know how everybody is.
+    /// Whether a presence event was dropped, so that the client's view is stale.
     lost_presence: bool,
 }
 
-/// Of the lossy ones.
+/// The index of the presence lane in `lossy`.
 const PRESENCE: usize = 1;
 
 impl Lanes {
@@ -73,7 +73,7 @@ impl Lanes {
         Pushed::Queued
     }
 
-    /// There is no room for an event.
+    /// Records that an event was not queued.
     pub(super) fn lose(&mut self, lane: Lane) -> Pushed {
         self.lost_presence |= lane == Lane::Presence;
         if lane == Lane::Messages { Pushed::Full } else { Pushed::Shed }
@@ -93,8 +93,8 @@ impl Lanes {
         self.events == 0 || (self.events < bound.events && self.bytes + len <= bound.bytes)
     }
 
-    /// Drops the oldest event of the least important lossy lane, but none of the first `keep`
-    /// lanes. False: there is none.
+    /// Drops the oldest event of the lowest-priority lossy lane, sparing the first `keep` lanes.
+    /// Returns false if there is no such event.
     fn shed(&mut self, keep: usize) -> bool {
         let Some(lossy) = &mut self.lossy else { return false };
         let lanes = lossy.iter_mut().enumerate().skip(keep).rev();
@@ -125,7 +125,6 @@ impl Lanes {
         self.messages.front().or_else(lossy).map(|event| event.frame.len())
     }
 
-    /// What waits.
     pub(super) fn load(&self) -> Load {
         Load { events: self.events, bytes: self.bytes }
     }
@@ -134,13 +133,13 @@ impl Lanes {
         self.events <= bound.events / 2 && self.bytes <= bound.bytes / 2
     }
 
-    /// Takes back what a `sync` after this place brings again.
+    /// Removes the events that a `sync` from `after` will resend.
     pub(super) fn withdraw(&mut self, conversation: &ConversationId, after: SyncAfter) {
         let Self { messages, events, bytes, .. } = self;
         messages.retain(|event| {
             let is_later = match after {
                 SyncAfter::Seq(seq) => event.seq > seq,
-                // All that waits came after the client had connected.
+                // Every queued event arrived after the client connected.
                 SyncAfter::Ver(_) => true,
             };
             let goes = event.conversation.as_ref() == Some(conversation) && is_later;
@@ -152,7 +151,7 @@ impl Lanes {
         });
     }
 
-    /// An idle session keeps nothing.
+    /// Frees the queues if they are empty.
     pub(super) fn shrink(&mut self) {
         if self.events == 0 {
             *self = Self { lost_presence: self.lost_presence, ..Self::default() };
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn what_is_more_important_goes_first() {
+    fn higher_priority_events_are_sent_first() {
         let mut lanes = Lanes::default();
         for (n, lane) in
             [(4, Lane::Typing), (3, Lane::Presence), (2, Lane::Receipts), (1, Lane::Messages)]
@@ -214,7 +213,7 @@ mod tests {
     }
 
     #[test]
-    fn a_lossy_event_sheds_nothing_that_is_more_important_than_itself() {
+    fn a_lossy_event_never_displaces_one_of_higher_priority() {
         let mut lanes = Lanes::default();
         for (n, lane) in
             [(1, Lane::Receipts), (2, Lane::Presence), (3, Lane::Presence), (4, Lane::Presence)]

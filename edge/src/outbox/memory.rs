@@ -1,9 +1,9 @@
-//! The memory of all outboxes of an edge: bounded in sum, and fair to its users.
+//! The memory budget of all outboxes of an edge, shared fairly among users.
 //!
-//! A user may have a sixteenth of what is free. So the more waits, the less each may have, and the
-//! sessions of whoever has most are `behind` first. (Choudhury and Hahne, "Dynamic queue length
-//! thresholds for shared-memory packet switches", 1998.) An event that waits for many sessions is
-//! counted once for the edge, and for each of its users.
+//! A user may hold one sixteenth of the free memory. Shares therefore shrink as the budget fills,
+//! and the sessions of the heaviest users fall `behind` first (Choudhury and Hahne, "Dynamic queue
+//! length thresholds for shared-memory packet switches", 1998). An event that is queued for many
+//! sessions counts once against the budget, and once against the user of each session.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 use std::sync::Arc;
@@ -17,27 +17,27 @@ use super::Queued;
 use super::lanes::Lane;
 use crate::admission::shedding::Shedding;
 
-/// A user may have one of so many parts of what is free.
+/// One user may hold `1 / SHARES` of the free memory.
 const SHARES: usize = 16;
-/// Users are told apart by a hash. Two that share a counter are `behind` earlier, and lose nothing.
+/// Users are mapped to counters by hash. Users that collide fall `behind` earlier, but lose
+/// nothing.
 const COUNTERS: usize = 1 << 16;
 
-/// See the module.
 pub(crate) struct Memory {
     max: usize,
     used: AtomicUsize,
     users: Box<[AtomicUsize]>,
-    /// What is not to wait at all.
+    /// Determines which lanes are dropped regardless of memory.
     shedding: Arc<Shedding>,
 }
 
-/// What one session puts there, in its user's name.
+/// Charges a session's queued events to its user.
 pub(crate) struct Account {
     memory: Arc<Memory>,
     user: u16,
 }
 
-/// What waits in an outbox.
+/// The size of an outbox's contents.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Load {
     pub(super) events: usize,
@@ -45,20 +45,19 @@ pub(super) struct Load {
 }
 
 impl Memory {
-    /// Of so many bytes.
+    /// Creates a budget of `max` bytes.
     pub(crate) fn new(max: usize, shedding: Arc<Shedding>) -> Arc<Self> {
         let users = (0..COUNTERS).map(|_| AtomicUsize::new(0)).collect();
         Arc::new(Self { max, used: AtomicUsize::new(0), users, shedding })
     }
 
-    /// That of a user.
     pub(crate) fn account(self: &Arc<Self>, actor: &Actor) -> Account {
         let mut hasher = DefaultHasher::new();
         (&actor.tenant, &actor.user).hash(&mut hasher);
         Account { memory: self.clone(), user: hasher.finish() as u16 }
     }
 
-    /// An encoded event, counted until the last outbox has let go of it.
+    /// Wraps an encoded event, which is counted until the last outbox drops it.
     pub(crate) fn keep(self: &Arc<Self>, event: Vec<u8>) -> Bytes {
         struct Kept(Vec<u8>, Arc<Memory>);
         impl AsRef<[u8]> for Kept {
@@ -75,14 +74,14 @@ impl Memory {
         Bytes::from_owner(Kept(event, self.clone()))
     }
 
-    /// Bytes that are used now.
+    /// Returns the number of bytes in use.
     pub(crate) fn used(&self) -> usize {
         self.used.load(Ordering::Relaxed)
     }
 }
 
 impl Account {
-    /// Whether events of this lane are shed.
+    /// Returns whether events of this lane are being shed.
     pub(super) fn sheds(&self, lane: Lane) -> bool {
         let sheds = |work| self.memory.shedding.sheds(work);
         match lane {
@@ -93,20 +92,21 @@ impl Account {
         }
     }
 
-    /// Whether the user has less than their share.
+    /// Returns whether the user is below their share.
     pub(super) fn has_room(&self) -> bool {
         let free = self.memory.max.saturating_sub(self.memory.used());
         self.user().load(Ordering::Relaxed) < free / SHARES
     }
 
-    /// What waits has changed.
+    /// Records a change in an outbox's contents.
     pub(super) fn change(&self, before: Load, now: Load) {
         if before == now {
             return;
         }
         let places = |load: Load| load.events * size_of::<Queued>();
         let all = |load: Load| load.bytes + places(load);
-        // Added modulo 2^64: what is taken away was added before.
+        // Wrapping addition also subtracts. The counters cannot underflow, because every amount was
+        // added before.
         self.memory.used.fetch_add(places(now).wrapping_sub(places(before)), Ordering::Relaxed);
         self.user().fetch_add(all(now).wrapping_sub(all(before)), Ordering::Relaxed);
     }
@@ -118,7 +118,7 @@ impl Account {
 
 #[cfg(test)]
 impl Account {
-    /// Of a user alone at an edge.
+    /// Creates the account of the only user of a new budget.
     pub(crate) fn alone(max: usize) -> Self {
         let (tenant, user) = (wire::TenantId::new("t").unwrap(), wire::UserId::new("ann").unwrap());
         Memory::new(max, Arc::default()).account(&Actor { tenant, user, device: None })
@@ -134,7 +134,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_more_waits_the_less_a_user_may_have() {
+    fn a_user_share_shrinks_as_the_budget_fills() {
         let memory = Memory::new(160_000, Arc::default());
         let account = |user: &str| {
             let (tenant, user) =
@@ -147,11 +147,11 @@ mod tests {
         ann.change(nothing, some);
         assert!(ann.has_room() && bob.has_room());
         let event = memory.keep(vec![0; 80_000]);
-        assert!(!ann.has_room() && bob.has_room(), "whoever has most is first");
+        assert!(!ann.has_room() && bob.has_room(), "the heaviest user is limited first");
         let rest = memory.keep(vec![0; 80_000]);
-        assert!(!bob.has_room(), "nothing is free");
+        assert!(!bob.has_room(), "the budget is exhausted");
         drop((event.clone(), rest));
-        assert!(!ann.has_room(), "one still holds the event");
+        assert!(!ann.has_room(), "one reference to the event remains");
         drop(event);
         assert!(ann.has_room());
         ann.change(some, nothing);

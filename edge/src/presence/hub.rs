@@ -1,8 +1,8 @@
-//! This edge as the presence hub of its region. It serves whoever asks, because others may know
-//! earlier than itself that it is the hub.
+//! The presence hub of a region. Every edge serves hub streams on request, because its peers may
+//! learn that it is the hub before it does.
 //!
-//! From the edges of the region it hears who is there ([`Hub`] decides who is told), and from the
-//! hubs of other regions, which it asks about the users whom an edge of this region watches.
+//! The hub receives presence from the edges of its region, and from the hubs of other regions for
+//! the users that its edges watch. [`Hub`] decides which streams get each update.
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -20,17 +20,16 @@ use wire::{NodeId, NodeRole, RegionId, TenantId};
 
 use super::{link, placement};
 
-/// The edges of a region have so long to tell a new hub whom they have. Before, it says of nobody
-/// that they are offline.
+/// How long the edges have to report their users to a new hub. Until then, the hub reports no user
+/// as offline.
 const SETTLE: Duration = Duration::from_secs(2);
-/// Between two packets to an edge of the region: most changes end there, so many go in one.
+/// The batching interval for edges of the same region, which receive most of the updates.
 const LOCAL_SEND_INTERVAL: Duration = Duration::from_millis(100);
-/// An edge whose stream has broken has so long to come back, unless it is said to be dead.
+/// How long the presence from a broken stream is kept, unless its edge is declared dead.
 const RECONNECT_GRACE: Duration = Duration::from_secs(5);
-/// Users whom one stream watches. More are not, and so are offline to those who ask there.
+/// Maximum number of watches per stream. Further users appear offline.
 const WATCHES_MAX: usize = 1_000_000;
 
-/// See the module.
 pub(super) struct HubService {
     node: NodeId,
     world: Arc<World>,
@@ -42,12 +41,12 @@ pub(super) struct HubService {
 struct State {
     hub: Hub,
     streams: HashMap<StreamId, Arc<Notify>>,
-    /// Ends the newest stream of each node.
+    /// Cancels the latest stream of each node.
     latest: HashMap<NodeId, CancellationToken>,
     last_stream_id: u64,
-    /// What other regions are asked; those without a living edge have none.
+    /// The subscriptions at the other regions that have a live edge.
     subscriptions: BTreeMap<RegionId, Subscription>,
-    /// There is something to ask them.
+    /// Notified when there is something to send to a region.
     work: BTreeMap<RegionId, Arc<Notify>>,
 }
 
@@ -71,7 +70,7 @@ impl HubService {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Changes what is known, and wakes the streams that it concerns.
+    /// Modifies the state and wakes the affected streams.
     fn change<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
         let mut state = self.lock();
         let changed = change(&mut state);
@@ -83,7 +82,7 @@ impl HubService {
         changed
     }
 
-    /// Notes when this edge becomes the hub, and when it knows enough to say who is not there.
+    /// Tracks whether this edge is the hub, and lets it report users as offline after [`SETTLE`].
     async fn settle(self: Arc<Self>) {
         let region = self.node.region;
         let mut members = self.mesh.membership();
@@ -109,17 +108,16 @@ impl HubService {
         }
     }
 
-    /// Serves another edge, or this one, to the end of its stream; and a while longer, for it may
-    /// only have lost its way.
+    /// Serves an edge until its stream ends, then keeps its presence for [`RECONNECT_GRACE`].
     pub(super) async fn serve(self: Arc<Self>, peer: NodeId, channel: Channel) {
         if peer.role != NodeRole::Edge {
-            tracing::warn!(%peer, "refused to tell a node that is no edge who is there");
+            tracing::warn!(%peer, "rejected a presence stream from a node that is not an edge");
             return;
         }
         let (writer, replaced) = (Arc::new(Notify::new()), CancellationToken::new());
         let stream = {
             let mut state = self.lock();
-            // A node needs one stream: a later one takes the place of the one before.
+            // Each node has one stream, so a new one replaces the previous one.
             if let Some(before) = state.latest.insert(peer.clone(), replaced.clone()) {
                 before.cancel();
             }
@@ -178,7 +176,7 @@ impl HubService {
             match ToPresenceHub::from_bytes(&bytes) {
                 Ok(frame) => self.take(stream, peer, frame),
                 Err(error) => {
-                    tracing::warn!(%error, %peer, "malformed frame about presence, closing its stream");
+                    tracing::warn!(%error, %peer, "malformed presence frame, closing the stream");
                     return;
                 }
             }
@@ -190,7 +188,7 @@ impl HubService {
         let is_local = peer.region == self.node.region;
         self.change(|state| match frame {
             ToPresenceHub::Tell { users, is_all, privacy } => {
-                // Before it is told that they are there.
+                // Apply the privacy settings before the presence is published.
                 for (at, privacy) in privacy {
                     let told = users.get(at as usize).filter(|_| is_local);
                     if let Some((user, _)) = told.filter(|(user, _)| may_know(&user.0)) {
@@ -220,10 +218,10 @@ impl HubService {
                 }
             }
             ToPresenceHub::Unsupported { kind } => {
-                tracing::warn!(kind, %peer, "an edge does not know a kind of frame about presence");
+                tracing::warn!(kind, %peer, "an edge does not support a presence frame kind");
             }
             ToPresenceHub::Unknown(unknown) => {
-                tracing::debug!(kind = unknown.kind, %peer, "ignoring a frame of a newer edge");
+                tracing::debug!(kind = unknown.kind, %peer, "ignoring an unknown frame from a newer edge");
             }
         });
     }
@@ -257,7 +255,7 @@ impl State {
         }
     }
 
-    /// No edge of this region watches the user any more.
+    /// Unsubscribes at the other regions from a user that no local edge watches any more.
     fn unsubscribe(&mut self, user: &conversation::presence::TenantUser) {
         for (region, subscription) in &mut self.subscriptions {
             subscription.unwatch(user);
@@ -266,7 +264,7 @@ impl State {
     }
 }
 
-/// Asks the hub of another region.
+/// The client of another region's hub.
 struct RemoteRegion {
     region: RegionId,
     service: Arc<HubService>,
@@ -319,7 +317,7 @@ impl link::HubClient for RemoteRegion {
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// A fault that the simulator injects to test its checker. Always false in other builds.
 fn keeps_stale_presence() -> bool {
     fail::fail_point!("ghosts-stay", |_| true);
     false

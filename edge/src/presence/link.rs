@@ -1,6 +1,5 @@
-//! The way to the presence hub of one region: a stream that is opened anew, perhaps elsewhere, when
-//! it breaks or when another edge becomes the hub. On a new stream everything is said again, so a
-//! break swallows nothing.
+//! The stream to one region's presence hub. It is reopened when it breaks or when another edge
+//! becomes the hub. The full state is resent on each new stream, so no update is lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -14,29 +13,29 @@ use wire::{NodeId, RegionId};
 
 use super::placement;
 
-/// Between two packets on a stream; what changes meanwhile goes in one.
+/// The batching interval of a stream.
 pub(super) const SEND_INTERVAL: Duration = Duration::from_millis(50);
-/// How often it is looked who is the hub.
+/// The interval at which the choice of hub is re-evaluated.
 pub(super) const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_millis(500));
 
-/// What is said to a hub, and what becomes of its answers.
+/// Produces the frames for a hub and consumes its updates.
 pub(super) trait HubClient: Send + Sync + 'static {
-    /// The region has a hub now, or has none.
+    /// Reports whether the region currently has a hub.
     fn on_hub_lookup(&self, _is_there: bool) {}
 
-    /// A new stream: the hub knows nothing.
+    /// Starts a new stream, on which the hub has no state yet.
     fn begin_stream(&self);
 
-    /// What is to be said now; nothing: wait for `work`, or for so long.
+    /// Returns the frames to send now. If there are none, returns the longest time to wait for
+    /// `work`.
     fn frames(&self) -> Result<Vec<ToPresenceHub>, Option<Duration>>;
 
-    /// The hub says how users are and what they let others see, by the numbers under which it was
-    /// asked.
+    /// Handles presence and privacy updates, keyed by watch number.
     fn on_changed(&self, users: Vec<(u32, Presence)>, privacy: Vec<(u32, Privacy)>);
 }
 
-/// Runs for ever.
+/// Maintains the stream for as long as the mesh runs.
 pub(super) async fn run(
     mesh: Mesh,
     region: RegionId,
@@ -49,7 +48,8 @@ pub(super) async fn run(
         let found = placement::hub_of(&mesh, &members.borrow_and_update(), region);
         let Some(hub) = found else {
             client.on_hub_lookup(false);
-            // Also looked at without a change: what a node can do is known when its link is up.
+            // Also recheck periodically, because a node's features are known only once its link is
+            // up.
             if let Ok(Err(_)) = tokio::time::timeout(RECHECK_INTERVAL, members.changed()).await {
                 return;
             }
@@ -64,7 +64,7 @@ pub(super) async fn run(
                 () = write(&*client, &work, sender) => {}
                 () = read(&*client, receiver, &mut backoff) => {}
             }
-            tracing::debug!(%hub, "stream to the presence hub broke, opening another");
+            tracing::debug!(%hub, "stream to the presence hub failed, reconnecting");
         };
         tokio::select! {
             () = serving => backoff.pause().await,
@@ -73,7 +73,7 @@ pub(super) async fn run(
     }
 }
 
-/// Waits until another edge is the hub of the region, or none.
+/// Waits until `hub` is no longer the hub of the region.
 pub(super) async fn replaced(
     mesh: &Mesh,
     mut members: watch::Receiver<Arc<Membership>>,
@@ -110,10 +110,13 @@ async fn read(client: &impl HubClient, mut receiver: Receiver, backoff: &mut Bac
         match FromPresenceHub::from_bytes(&bytes) {
             Ok(FromPresenceHub::Changed { users, privacy }) => client.on_changed(users, privacy),
             Ok(FromPresenceHub::Unsupported { kind }) => {
-                tracing::warn!(kind, "the presence hub does not know a kind of frame");
+                tracing::warn!(kind, "the presence hub does not support a frame kind");
             }
             Ok(FromPresenceHub::Unknown(unknown)) => {
-                tracing::debug!(kind = unknown.kind, "ignoring a frame of a newer presence hub");
+                tracing::debug!(
+                    kind = unknown.kind,
+                    "ignoring an unknown frame from a newer presence hub"
+                );
             }
             Err(error) => {
                 tracing::warn!(%error, "malformed frame from the presence hub, opening a new stream");

@@ -1,23 +1,23 @@
-//! Where presence goes: which edge is the hub of a region, and who may know of a tenant's users.
+//! Selects the hub of a region, and restricts presence to the regions that may serve a tenant.
 
 use mesh::{Membership, Mesh};
 use topology::{Serve, World};
 use wire::version::Feature;
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
-/// Whether the edges of a region may know who of a tenant is there: those that may serve them.
-/// Asked before anything about a user leaves this node, and again before anything is taken from
-/// another.
+/// Returns whether a region's edges may serve a tenant, and so may know its users' presence.
+/// Checked before any presence is sent to or accepted from another node.
 pub(super) fn may_know(world: &World, region: RegionId, tenant: &TenantId) -> bool {
     world.tenancy(tenant).is_some_and(|of| world.edge_serves(region, of.zone) == Serve::Yes)
 }
 
-/// The presence hub of a region; none: no edge of it lives.
+/// Returns the presence hub of a region, or `None` if the region has no live edge.
 pub(super) fn hub_of(mesh: &Mesh, members: &Membership, region: RegionId) -> Option<NodeId> {
     longest_up(members, region, |node| !mesh.lacks(node, Feature::Presence))
 }
 
-/// The edge that has run longest, of those that stay: a restart moves no hub but the restarted one.
+/// Picks the longest-running edge, preferring those that are not draining. A restart moves the hub
+/// only if the hub itself restarts.
 fn longest_up(
     members: &Membership,
     region: RegionId,
@@ -38,7 +38,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_hub_is_the_edge_that_has_run_longest_and_stays() {
+    fn the_hub_is_the_longest_running_edge_that_is_not_draining() {
         let mut members = Membership::default();
         let mut add = |node: &str, incarnation, draining| {
             let addr = "192.0.2.1:1".parse().unwrap();
@@ -57,6 +57,10 @@ mod tests {
         assert_eq!(hub(&members, 1).as_deref(), Some("r1/edge/3"));
         assert_eq!(hub(&members, 3), None);
         members.nodes.retain(|node, _| node.to_string() == "r1/edge/2");
-        assert_eq!(hub(&members, 1).as_deref(), Some("r1/edge/2"), "better than none");
+        assert_eq!(
+            hub(&members, 1).as_deref(),
+            Some("r1/edge/2"),
+            "a draining edge is the last resort"
+        );
     }
 }

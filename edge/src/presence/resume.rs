@@ -1,4 +1,5 @@
-//! What a device has set goes on in the session that [resumes](crate::session::resume) its last one.
+//! Carries a device's status and watches over to the session that [resumes](crate::session) its
+//! previous one.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -13,10 +14,12 @@ use wire::{TenantId, UserId};
 use super::{Presences, State, user_key};
 use crate::client::Session;
 
-/// Nothing rests outside of its zone: an edge there bridges a change of network, and no more.
+/// Retention at an edge outside the tenant's zone, which must not store data. It only covers a
+/// change of network.
 const OUT_OF_ZONE_RETENTION_MS: u64 = 120_000;
 
-/// What a client has said while the edge of its old session was asked. It is newer than the answer.
+/// The client's changes while the previous edge was being queried. They take precedence over its
+/// response.
 #[derive(Default)]
 pub(super) struct Resuming {
     pub(super) has_set_state: bool,
@@ -26,7 +29,7 @@ pub(super) struct Resuming {
 impl State {
     pub(super) fn device(&self, user: &TenantUser, session: u64) -> Option<DevicePresence> {
         let mut state = self.devices.state(user, session)?;
-        // The device has not chosen to be held.
+        // The hold during a resume is not a status that the device chose.
         if self.resuming.get(&session).is_some_and(|resuming| !resuming.has_set_state) {
             state = DevicePresence::default().state;
         }
@@ -36,14 +39,15 @@ impl State {
 }
 
 impl Presences {
-    /// How long this edge remembers an ended session of a tenant.
+    /// Returns how long the state of a tenant's ended session is kept.
     pub(super) fn retention_ms(&self, tenant: &TenantId) -> u64 {
         let zone = self.world.zone_of(tenant);
         let is_inside = zone.is_some_and(|zone| zone.regions.contains(&self.region));
         if is_inside { RESUME_TTL_S * 1_000 } else { OUT_OF_ZONE_RETENTION_MS }
     }
 
-    /// What the device of one of this edge's tickets had set, whether its session is open or not.
+    /// Returns the device state for a ticket that this edge issued, whether or not its session is
+    /// still open.
     pub(crate) fn hand_over(&self, ticket: &ResumeTicket) -> DevicePresence {
         let user = (ticket.tenant.clone(), ticket.user.clone());
         let mut state = self.lock();
@@ -51,31 +55,32 @@ impl Presences {
         ended.or_else(|| state.device(&user, ticket.session)).unwrap_or_default()
     }
 
-    /// A session has shown a ticket. Nobody sees it before [`Presences::end_resume`].
+    /// Hides a resuming session from watchers until [`Presences::end_resume`].
     pub(crate) fn begin_resume(&self, session: &Session) {
         let mut state = self.lock();
         state.resuming.insert(session.number, Resuming::default());
         state.devices.hold(&user_key(&session.actor), session.number, self.now_ms());
     }
 
-    /// The session goes on as this device.
+    /// Applies the previous session's device state.
     pub(crate) fn end_resume(&self, session: &Arc<Session>, mut device: DevicePresence) {
         let now_ms = self.now_ms();
         let mut state = self.lock();
         let user = user_key(&session.actor);
         let Some(resuming) = state.resuming.remove(&session.number) else {
-            // The session has ended meanwhile. The next one shows its ticket.
+            // The session has already ended. Keep the state for the session that resumes it.
             let expires_ms = now_ms + self.retention_ms(&session.actor.tenant);
             return state.ended.keep(user, session.ticket, device, expires_ms);
         };
         if !resuming.has_set_state {
-            // Perhaps nothing is known of the device: it has as long as a new one to say its state.
+            // If the previous state is unknown, give the device as long as a new one to set its
+            // status.
             let due_ms = now_ms + if device == DevicePresence::default() { COME_MS } else { 0 };
             state.devices.set(&user, session.number, device.state, (due_ms, unix_ms()));
         }
         let watched = state.watchers.requested_by(session.number);
         device.watches.retain(|user| !watched.contains(user) && !resuming.unwatched.contains(user));
-        // When both together are too many, the newer watches stay alone.
+        // If the combined watches exceed the limit, only the new session's are kept.
         let new_users = state.watchers.watch(session, device.watches, now_ms).unwrap_or_default();
         new_users.into_iter().for_each(|user| state.subscription.watch(user));
         self.work.notify_one();

@@ -1,4 +1,4 @@
-//! Which session here watches whom, and what each was told. From the presence hub; to the outboxes.
+//! Tracks which local sessions watch which users, and sends them the updates from the presence hub.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
@@ -15,22 +15,20 @@ use crate::outbox::frame;
 use crate::outbox::lanes::Lane;
 use crate::outbox::{Bound, Queued};
 
-/// When the hub has said nothing of a user after so long, those who asked are told what an edge
-/// knows: nothing, which is offline.
+/// If the hub has not reported a user after this time, the user is reported as offline.
 const HUB_TIMEOUT_MS: u64 = 1_000;
 
-/// See the module.
 pub(super) struct Watchers {
     bound: Bound,
     users: HashMap<TenantUser, Watched>,
     sessions: HashMap<u64, Watcher>,
-    /// Whom the hub was asked about, and when, oldest first.
+    /// The users requested from the hub, with the request time, oldest first.
     pending: VecDeque<(u64, TenantUser)>,
 }
 
 #[derive(Default)]
 struct Watched {
-    /// None: the hub has not answered.
+    /// `None` until the hub has responded.
     presence: Option<Presence>,
     privacy: Privacy,
     sessions: Vec<u64>,
@@ -41,23 +39,23 @@ struct Watcher {
     users: BTreeMap<UserId, Watch>,
 }
 
-/// Why a session hears of a user.
+/// One session's subscription to one user.
 #[derive(Clone, Copy, Debug, Default)]
 struct Watch {
-    /// The client has asked.
+    /// Whether the client requested it.
     explicit: bool,
-    /// They have a direct conversation.
+    /// Whether the two users have a direct conversation.
     direct: bool,
-    /// The client waits for an answer.
+    /// Whether the client is waiting for the current value.
     reply_due: bool,
-    /// What the client was told last. Without a word it takes a user for offline.
+    /// The last value sent. Clients assume offline until they get one.
     last_sent: Presence,
 }
 
-/// The frame that was made last: most sessions see a user the same way.
+/// The most recently encoded frame. Most sessions see the same value, so it is reused.
 type Frame = Option<(Presence, Encoded)>;
 
-/// More users than a session may watch.
+/// A session would watch too many users.
 #[derive(Debug, PartialEq, Eq)]
 pub(super) struct LimitExceeded;
 
@@ -67,8 +65,8 @@ impl Watchers {
         Self { bound, users, sessions, pending: VecDeque::new() }
     }
 
-    /// The client asks for these users: it is told of each as soon as that is known, then of
-    /// changes. Returns those whom the hub must be asked about.
+    /// Subscribes a session to users. It gets each user's current presence, then the changes.
+    /// Returns the users to subscribe to at the hub.
     pub(super) fn watch(
         &mut self,
         session: &Arc<Session>,
@@ -85,8 +83,8 @@ impl Watchers {
         Ok(new_users.collect())
     }
 
-    /// The session has a direct conversation with this user. As [`Watchers::watch`], but nothing is
-    /// said of those who are offline, and there is no answer when there is no room.
+    /// Like [`Watchers::watch`], for the other member of a direct conversation. An initial offline
+    /// status is not sent, and the watch is silently skipped at the limit.
     pub(super) fn add_direct_peer(
         &mut self,
         session: &Arc<Session>,
@@ -104,7 +102,7 @@ impl Watchers {
         self.add(session, user, Watch { direct: true, ..Watch::default() }, now_ms)
     }
 
-    /// The users for whom the client of this session has asked.
+    /// Returns the users that a session watches explicitly.
     pub(super) fn requested_by(&self, session: u64) -> BTreeSet<&UserId> {
         let users = self.sessions.get(&session).into_iter().flat_map(|it| &it.users);
         users.filter(|(_, watch)| watch.explicit).map(|(user, _)| user).collect()
@@ -138,7 +136,7 @@ impl Watchers {
         is_first.then_some(name)
     }
 
-    /// The client does not ask for a user any more. The user, if nobody here watches them.
+    /// Cancels an explicit watch. Returns the user if no local session watches them any more.
     pub(super) fn unwatch(&mut self, session: &Session, user: &UserId) -> Option<TenantUser> {
         let watcher = self.sessions.get_mut(&session.number)?;
         let watch = watcher.users.get_mut(user)?;
@@ -153,7 +151,7 @@ impl Watchers {
         self.leave(session, user.clone())
     }
 
-    /// The session has ended. The users whom nobody here watches any more.
+    /// Removes a session. Returns the users that no local session watches any more.
     pub(super) fn end(&mut self, session: &Session) -> Vec<TenantUser> {
         let users = self.sessions.remove(&session.number).map(|watcher| watcher.users);
         let users = users.unwrap_or_default().into_keys();
@@ -171,12 +169,12 @@ impl Watchers {
         is_last.then_some(name)
     }
 
-    /// The hub says how a user is.
+    /// Handles a presence update from the hub.
     pub(super) fn on_changed(&mut self, name: &TenantUser, presence: Presence) {
         self.change(name, |watched| watched.presence = Some(presence));
     }
 
-    /// The hub says what a user lets others see. Another hub may have known more.
+    /// Handles a privacy update from the hub, unless a previous hub has sent a newer one.
     pub(super) fn allow(&mut self, name: &TenantUser, privacy: Privacy) {
         self.change(name, |watched| {
             if watched.privacy.since < privacy.since {
@@ -197,12 +195,12 @@ impl Watchers {
         }
     }
 
-    /// Whom a session may see has changed.
+    /// Re-evaluates a session's watches after its user's privacy settings have changed.
     pub(super) fn refresh(&mut self, session: &Session) {
         self.refresh_all(session, |_| {});
     }
 
-    /// Answers those who have waited long enough.
+    /// Reports users as offline if the hub has not responded in time.
     pub(super) fn tick(&mut self, now_ms: u64) {
         while self.pending.front().is_some_and(|(since, _)| since + HUB_TIMEOUT_MS <= now_ms) {
             let Some((_, name)) = self.pending.pop_front() else { break };
@@ -212,7 +210,7 @@ impl Watchers {
         }
     }
 
-    /// Tells a session again of all whom it watches: it was too slow for some changes.
+    /// Resends all watched users to a session that has dropped updates.
     pub(super) fn repeat(&mut self, session: &Session) {
         self.refresh_all(session, |watch| watch.reply_due = true);
     }
@@ -231,7 +229,7 @@ impl Watchers {
 }
 
 impl Watcher {
-    /// Tells the client how it sees a user now, if that is news or the client waits for it.
+    /// Sends a user's visible presence if it has changed or a reply is due.
     fn notify(&mut self, user: &UserId, watched: &Watched, frame: &mut Frame, bound: Bound) {
         let Watched { presence: Some(presence), privacy, .. } = watched else { return };
         let Some(watch) = self.users.get_mut(user) else { return };
@@ -247,7 +245,7 @@ impl Watcher {
             Some((presence, encoded)) if *presence == now => encoded.clone(),
             _ => frame.insert((now, encode(user, now))).1.clone(),
         };
-        // An answer is never lost: there is one for each user that the client has asked for.
+        // Replies must not be dropped: the client gets one for each user that it requested.
         if is_reply_due {
             self.session.outbox.answer(encoded);
         } else {

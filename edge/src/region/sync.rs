@@ -1,4 +1,4 @@
-//! The task that talks with the soft state, once a second.
+//! The task that synchronizes with the region cache once a second.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -14,11 +14,10 @@ use super::{Region, Unpublished, Zone};
 use crate::admission::rates::regional::Usage;
 use crate::client::DEVICE_REMOVED;
 
-/// One turn.
 const SYNC_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Runs as long as the edge does. In each turn a part of all sessions is told again, so that
-/// everything is there half a minute after the state was wiped.
+/// Runs until the edge stops. Each round republishes one stripe of the sessions, so a wiped cache
+/// is complete again after about half a minute.
 pub(crate) async fn run(region: Arc<Region>) {
     let mut every = tokio::time::interval(SYNC_INTERVAL);
     every.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -41,8 +40,8 @@ pub(crate) async fn run(region: Arc<Region>) {
     }
 }
 
-/// Says that this edge lives, and ends the sessions that others want to end. Returns how many edges
-/// live.
+/// Sends a heartbeat, and closes the sessions whose device was removed at another edge. Returns the
+/// number of live edges.
 async fn heartbeat(region: &Region, zone: &Zone) -> usize {
     let Ok(beat) = zone.state.beat(&region.run).await else {
         *zone.live_edges() = Arc::default();
@@ -58,8 +57,8 @@ async fn heartbeat(region: &Region, zone: &Zone) -> usize {
     live_edges
 }
 
-/// What fails is told again in its next turn, or ends by itself; what was taken is then counted by
-/// this edge alone.
+/// Refreshes sessions and reports usage. After a failure, sessions are refreshed in a later round
+/// or expire, and the usage counts only locally.
 async fn sync_zone(region: &Region, zone: &Zone, refreshed: &[SessionEntry], taken: Vec<Usage>) {
     if !refreshed.is_empty() {
         _ = zone.state.keep(refreshed).await;
@@ -77,8 +76,9 @@ async fn sync_zone(region: &Region, zone: &Zone, refreshed: &[SessionEntry], tak
 }
 
 impl Region {
-    /// Tells the other edges which sessions have begun and ended. In a task of its own: whoever
-    /// asks may leave, and the news are everybody's.
+    /// Publishes pending session starts and ends, and waits for the result. The write runs in its
+    /// own task, because it includes other users' sessions and must survive the caller's
+    /// cancellation.
     pub(crate) async fn flush(self: &Arc<Self>) {
         let (region, (done, synced)) = (self.clone(), oneshot::channel());
         self.env.tasks.spawn_until_stop("news", async move {
@@ -88,7 +88,7 @@ impl Region {
         _ = synced.await;
     }
 
-    /// Tells which sessions have begun and ended since it was done last.
+    /// Writes the pending session starts and ends to the cache.
     async fn publish_changes(&self) {
         let Unpublished { opened, ended } = std::mem::take(&mut *self.unpublished());
         let (opened, ended) = (self.by_zone(opened), self.by_zone(ended));
@@ -96,7 +96,8 @@ impl Region {
             let unpublished = (opened.get(id), ended.get(id));
             publish_to_zone(&*zone.state, unpublished)
         });
-        // What is lost here is told again in turn, or ends by itself.
+        // After a failure, started sessions are published by the periodic refresh, and ended ones
+        // expire.
         _ = join_all(synced).await;
     }
 

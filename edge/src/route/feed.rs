@@ -39,56 +39,56 @@ pub(crate) trait Watches: RelayWatches + Default + Send {
     /// The state of one conversation, which follows the conversation when it moves to another shard.
     type Entry;
 
-    /// How many conversations are watched.
+    /// Returns the number of watched conversations.
     fn len(&self) -> usize;
 
-    /// Whether anything is known of a conversation.
+    /// Returns whether a conversation is watched.
     fn has(&self, conversation: &ConversationId) -> bool;
 
-    /// Whether [`Self::frames`] has something.
+    /// Returns whether [`Self::frames`] has anything to send.
     fn has_frames(&self) -> bool;
 
-    /// What the owner is to be told, at most `limit` frames.
+    /// Takes up to `limit` frames for the owner.
     fn frames(&mut self, limit: usize) -> Vec<ToOwner>;
 
-    /// A new stream to the owner: everything is watched again, after the last `ver` delivered.
+    /// Starts a new stream, on which every conversation is watched again from its last delivered
+    /// `ver`.
     fn begin_stream(&mut self);
 
-    /// The owner could not answer a watch: it is asked again at the next tick.
+    /// Retries a watch at the next tick, because the owner could not serve it.
     fn postpone(&mut self, rid: u64);
 
-    /// The owner has dropped a watch: watch again after the last `ver`.
+    /// Watches a conversation again from its last delivered `ver`, because its watch was dropped.
     fn lagged(&mut self, conversation: &ConversationId);
 
-    /// Takes a conversation out, with all who get it: it is in another shard.
+    /// Removes a conversation that has moved to another shard, with its subscribers.
     fn take(&mut self, conversation: &ConversationId) -> Option<Self::Entry>;
 
-    /// Takes in a conversation that was in another shard: it is watched here after the last `ver`
-    /// delivered.
+    /// Adds a conversation from another shard, and watches it from its last delivered `ver`.
     fn put(&mut self, conversation: ConversationId, entry: Self::Entry);
 
-    /// About once a second: gives up what has had no session for `linger`, and asks again what
-    /// could not be answered.
+    /// Unwatches conversations that have had no session for `linger`, and retries failed watches.
+    /// Called about once a second.
     fn tick(&mut self, now: Instant, linger: Duration);
 
-    /// An answer of the owner shows a conversation as of this change.
+    /// Records that a response has shown a client the conversation at version `ver`.
     fn note_shown(&mut self, conversation: &ConversationId, ver: u64);
 }
 
 /// The part of [`Watches`] that switches conversations between the owner and a feed relay.
 pub(crate) trait RelayWatches {
-    /// There is a relay now: whatever is watched is to come through it.
+    /// Starts moving all watched conversations to a new relay.
     fn begin_relay(&mut self);
 
-    /// The relay is gone: the owner is asked for what came after the last change.
+    /// Moves all conversations back to the owner, because the relay is gone.
     fn end_relay(&mut self);
 
-    /// Whether [`Self::frames_to_relay`] has something.
+    /// Returns whether [`Self::frames_to_relay`] has anything to send.
     fn has_frames_to_relay(&self) -> bool;
 
-    /// What the relay is to be told, at most `limit` frames.
+    /// Takes up to `limit` frames for the relay.
     fn frames_to_relay(&mut self, limit: usize) -> Vec<ToOwner>;
 
-    /// The relay's answer to a watch.
+    /// Handles the relay's response to a watch.
     fn relay_answered(&mut self, rid: u64, result: Result<Answer, Refusal>);
 }

@@ -1,8 +1,8 @@
-//! The way to the feed relay of a shard: a core of this region that gets each change once for all
-//! edges there, when the owner is in another region.
+//! The stream to a shard's feed relay. When the owner is in another region, a core in this region
+//! receives each change once and relays it to the local edges.
 //!
-//! [`relayed`](crate::delivery::relayed) says what is asked there. When the relay dies, drains or is
-//! replaced, the owner is asked again, and then the next relay.
+//! [`RelayWatches`] decides what is watched there. When the relay fails, drains or is replaced, the
+//! edge falls back to the owner and then connects to the next relay.
 
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
@@ -19,10 +19,10 @@ use super::Route;
 use super::feed::{Feed, RelayWatches, Watches as _};
 use super::link::{self, FRAMES_PER_FLUSH, Link};
 
-/// Between two streams. Meanwhile the owner sends everything itself.
+/// Backoff between relay streams. The owner sends all changes in the meantime.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(100), Duration::from_secs(10));
 
-/// Runs for as long as the stream to this owner does.
+/// Runs as long as the stream to this owner.
 pub(super) async fn run<F: Feed>(
     route: &Arc<Route<F>>,
     link: &Link<F>,
@@ -43,10 +43,10 @@ pub(super) async fn run<F: Feed>(
         let served = AtomicBool::new(false);
         tokio::select! {
             () = serve(route, link, owner, &relay, &served) => {}
-            // The mesh has stopped: so does this.
+            // This also resolves when the mesh stops.
             _ = views.wait_for(is_replaced) => {}
         }
-        tracing::debug!(shard = %link.shard, %relay, "no feed relay, asking the shard owner");
+        tracing::debug!(shard = %link.shard, %relay, "feed relay unavailable, falling back to the shard owner");
         link.interest(F::Watches::end_relay);
         if served.into_inner() {
             backoff.reset();
@@ -99,7 +99,7 @@ fn handle<F: Feed>(
         FromOwner::Reply { rid, result } => {
             link.interest(|interest| interest.relay_answered(rid, result));
         }
-        // The owner says where it is.
+        // Watch at the owner, which reports the new home.
         FromOwner::Moved { conversation, .. } => {
             link.interest(|interest| interest.lagged(&conversation));
         }

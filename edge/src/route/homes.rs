@@ -1,5 +1,5 @@
-//! In which shard each conversation is that has moved, as far as this edge has heard (M6). All
-//! others are where they were born.
+//! A cache of the current shard of conversations that have moved (M6). All other conversations are
+//! assumed to be in the shard encoded in their ID.
 
 use std::collections::HashMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
@@ -9,23 +9,22 @@ use topology::World;
 use wire::change::Home;
 use wire::{ConversationId, ShardId};
 
-/// So many are remembered whether anybody here is interested or not; beyond that, the others are
-/// asked for again.
+/// Above this size, entries of conversations that are not watched are evicted, and learned again on
+/// demand.
 pub(super) const KEPT_MAX: usize = 65_536;
 
-/// See the module.
 #[derive(Debug, Default)]
 pub(crate) struct Homes {
     moved: RwLock<HashMap<ConversationId, Home>>,
 }
 
 impl Homes {
-    /// Where it is.
+    /// Returns the current shard of a conversation.
     pub(crate) fn shard_of(&self, conversation: &ConversationId) -> ShardId {
         self.read().get(conversation).map_or(conversation.shard, |placement| placement.shard)
     }
 
-    /// Takes what was heard, if it is news and can be.
+    /// Records a home if it is valid and newer than the known one. Returns whether it was recorded.
     pub(super) fn learn(&self, world: &World, conversation: ConversationId, home: Home) -> bool {
         let (origin, to) = (conversation.shard, home.shard);
         let is_valid =
@@ -39,7 +38,7 @@ impl Homes {
         is_newer
     }
 
-    /// Forgets, when there are many, those that are not wanted.
+    /// Evicts the entries that are not wanted.
     pub(super) fn evict_expired(&self, is_wanted: impl Fn(&ConversationId, &ShardId) -> bool) {
         self.write().retain(|conversation, placement| is_wanted(conversation, &placement.shard));
     }

@@ -1,5 +1,5 @@
-//! How long messages take between this edge and one home. Each message is measured once, however
-//! many sessions get it. Nothing is decided by these times.
+//! Message latency metrics between this edge and one home region. Each message is measured once,
+//! regardless of the number of recipients.
 
 use std::time::{Duration, Instant};
 
@@ -7,7 +7,7 @@ use metrics::Histogram;
 use wire::change::Event;
 use wire::command::{Answer, Delivery, Refusal};
 
-/// The histograms of one home region, looked up once for each link.
+/// The histograms of one home region, resolved once per link.
 pub(super) struct Latency {
     ack: Histogram,
     deliver: Histogram,
@@ -21,7 +21,7 @@ impl Latency {
         }
     }
 
-    /// Measures a message until its acknowledgement, across takeovers.
+    /// Wraps a callback to measure the time until a message is acknowledged, including takeovers.
     pub(super) fn until_ack<F: FnOnce(Result<Answer, Refusal>)>(
         &self,
         started: Instant,
@@ -36,7 +36,8 @@ impl Latency {
         }
     }
 
-    /// Measures from the owner's stamp, so the difference of the two clocks is in it.
+    /// Records the delay since the owner's timestamp, which includes the clock skew between the
+    /// nodes.
     pub(super) fn arrived(&self, deliveries: &[Delivery], now_ms: u64) {
         for Delivery { change, .. } in deliveries {
             if matches!(change.event, Event::Message(_)) {

@@ -1,11 +1,10 @@
-//! The way to the owner of one shard: one stream of the mesh, opened when something is to be said,
-//! and opened anew, perhaps elsewhere, when it breaks.
+//! The link to the owner of one shard: a mesh stream that is opened on demand and reopened,
+//! possibly to another core, when it fails.
 //!
-//! Who owns the shard is guessed from the [placement](shard_client::owner_view); a core that was
-//! guessed wrongly says whom it holds for the owner, and that one is tried next. A stream is served
-//! by one term of one owner, in order. After it ends, whatever was not answered is sent again and
-//! every conversation is watched again after the last change delivered: the owner, not this edge,
-//! knows what was done already.
+//! The owner is predicted from the [placement](shard_client::owner_view). A core that is not the
+//! owner redirects to the one that it knows. Each stream is served in order by one owner in one
+//! epoch. When a stream ends, unanswered requests are resent and every conversation is watched
+//! again from its last delivered change. The owner deduplicates the requests.
 
 use std::sync::atomic::AtomicBool;
 use std::sync::atomic::Ordering::Relaxed;
@@ -28,18 +27,18 @@ use super::requests::Requests;
 use super::signals::Outgoing;
 use super::{LinkStatus, Route, feed_relay, replicas, unavailable};
 
-/// Frames handed to the transport at once.
+/// Maximum number of frames of each kind per write.
 pub(super) const FRAMES_PER_FLUSH: usize = 256;
-/// Frames taken from the transport before their effects are applied.
+/// Maximum number of frames that are read before their effects are applied.
 const FRAMES_PER_BATCH: usize = 64;
-/// Between failed attempts. A takeover is short, so is the longest pause.
+/// Backoff between failed attempts. The maximum is short because takeovers are fast.
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(10), Duration::from_millis(250));
-/// A hint is followed at once so many times in a row, then with a pause.
+/// The number of consecutive redirects that are followed without a backoff.
 const REDIRECTS_MAX: u32 = 3;
-/// How often deadlines are looked at.
+/// The interval at which request deadlines are checked.
 const EXPIRE_INTERVAL: Duration = Duration::from_millis(500);
 
-/// The state of a link, shared between its task and those who use it.
+/// The state of a link, shared between its task and its callers.
 pub(crate) struct Link<F: Feed> {
     pub(super) shard: ShardId,
     pub(super) latency: Latency,
@@ -47,11 +46,11 @@ pub(crate) struct Link<F: Feed> {
     interest: Mutex<F::Watches>,
     signals: Mutex<Outgoing>,
     owner: Mutex<Option<NodeId>>,
-    /// It has answered on this stream, so it is not a core that only knows the owner.
+    /// Whether the core has responded on this stream, which shows that it really is the owner.
     has_answered: AtomicBool,
-    /// There is something to send.
+    /// Notified when there is something to send to the owner.
     work: Notify,
-    /// There is something to send to the feed relay.
+    /// Notified when there is something to send to the feed relay.
     pub(super) relay_work: Notify,
 }
 
@@ -74,7 +73,7 @@ impl<F: Feed> Link<F> {
         self.requests.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// The owner has answered a request, with `result`.
+    /// Completes a request with the owner's response.
     pub(super) fn answered(&self, rid: u64, result: Result<Answer, Refusal>) {
         if let Ok(answer) = &result
             && let Some(ver) = replicas::shown_ver(answer)
@@ -91,7 +90,7 @@ impl<F: Feed> Link<F> {
         }
     }
 
-    /// Works on the interest, then has sent what the owner must be told.
+    /// Runs `work` on the watches, then wakes the writers that have frames to send.
     pub(crate) fn interest<T>(&self, work: impl FnOnce(&mut F::Watches) -> T) -> T {
         let mut interest = self.interest.lock().unwrap_or_else(PoisonError::into_inner);
         let result = work(&mut interest);
@@ -106,12 +105,11 @@ impl<F: Feed> Link<F> {
         result
     }
 
-    /// Works on the signals that wait.
     pub(super) fn signals(&self) -> MutexGuard<'_, Outgoing> {
         self.signals.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// There is something to send.
+    /// Wakes the writer.
     pub(crate) fn wake(&self) {
         self.work.notify_one();
     }
@@ -121,7 +119,7 @@ impl<F: Feed> Link<F> {
         LinkStatus { shard: self.shard, owner: self.owner(), pending, watched }
     }
 
-    /// The region that serves the shard; none while nobody is known to.
+    /// Returns the region that serves the shard, if an owner is confirmed.
     pub(super) fn acting_region(&self) -> Option<RegionId> {
         self.owner().filter(|_| self.has_answered.load(Relaxed)).map(|owner| owner.region)
     }
@@ -135,8 +133,8 @@ impl<F: Feed> Link<F> {
         *self.owner.lock().unwrap_or_else(PoisonError::into_inner) = owner;
     }
 
-    /// Wakes nobody: what is still to be unwatched is no reason to open a stream, and none to look
-    /// again.
+    /// Returns whether a stream should be open. Pending unwatches do not count. This must not wake
+    /// the link's task, or the task would spin.
     fn is_needed(&self) -> bool {
         !self.requests().is_empty() || self.watched() > 0
     }
@@ -145,7 +143,7 @@ impl<F: Feed> Link<F> {
         self.interest.lock().unwrap_or_else(PoisonError::into_inner).len()
     }
 
-    /// Answers those whose time is over.
+    /// Fails the requests whose deadline has passed.
     fn expire(&self) {
         let expired = self.requests().expired(Instant::now());
         for to in expired {
@@ -155,15 +153,13 @@ impl<F: Feed> Link<F> {
     }
 }
 
-/// How a stream came to its end.
 pub(super) enum StreamOutcome {
-    /// Its owner ended it.
     EndedByOwner(StreamEnd),
-    /// It broke, or its owner is said to be dead.
+    /// The stream failed, or its owner was declared dead.
     Broken,
 }
 
-/// Runs for ever.
+/// Maintains the link until the edge stops.
 pub(super) async fn run<F: Feed>(
     route: Arc<Route<F>>,
     link: Arc<Link<F>>,
@@ -209,7 +205,7 @@ pub(super) async fn run<F: Feed>(
     }
 }
 
-/// Serves one stream to its end. The second value: whether the owner has said anything before that.
+/// Serves one stream until it ends. Also returns whether the owner sent anything on it.
 async fn serve<F: Feed>(
     route: &Arc<Route<F>>,
     link: &Link<F>,
@@ -224,17 +220,17 @@ async fn serve<F: Feed>(
         () = write(route, link, sender) => StreamOutcome::Broken,
         ended = read(route, link, receiver, &link.has_answered, handle) => ended,
         () = feed_relay::run(route, link, owner, placement.clone()) => StreamOutcome::Broken,
-        // Only a guess: if the owner lives, it says so when it is asked again.
+        // The failure detector may be wrong. A live owner will accept the next stream.
         () = connect::died(placement, owner) => StreamOutcome::Broken,
         () = expire(link) => StreamOutcome::Broken,
     };
     if let StreamOutcome::Broken = ended {
-        tracing::debug!(shard = %link.shard, %owner, "stream to the shard owner broke, opening another");
+        tracing::debug!(shard = %link.shard, %owner, "stream to the shard owner failed, reconnecting");
     }
     (ended, link.has_answered.load(Relaxed))
 }
 
-/// Writes what waits, several frames at once, until the stream breaks.
+/// Writes queued frames in batches until the stream fails.
 async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
     loop {
         let ((requests, refused), more) = {
@@ -253,14 +249,14 @@ async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
         let signals: Vec<ToOwner> = signals.filter(|_| is_supported).collect();
         if requests.is_empty() && watches.is_empty() && signals.is_empty() && !more {
             link.work.notified().await;
-            // Requests of the same moment leave in one packet.
+            // Yield so that concurrent requests are sent in one packet.
             tokio::task::yield_now().await;
             continue;
         }
         let signals = signals.iter().map(ToOwner::to_bytes);
         let frames = watches.iter().map(ToOwner::to_bytes).chain(requests).chain(signals);
         if let Err(error) = sender.send_all(frames).await {
-            tracing::debug!(%error, shard = %link.shard, "cannot write to the shard owner");
+            tracing::debug!(%error, shard = %link.shard, "failed to write to the shard owner");
             return;
         }
         if more || more_watches {
@@ -271,7 +267,7 @@ async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
 
 type Handler<F> = fn(&Arc<Route<F>>, &F, &Link<F>, FromOwner, &mut <F as Feed>::Effects);
 
-/// Handles what comes, until the stream ends. `served`: something came.
+/// Handles incoming frames until the stream ends. Sets `served` on the first frame.
 pub(super) async fn read<F: Feed>(
     route: &Arc<Route<F>>,
     link: &Link<F>,
@@ -301,7 +297,8 @@ pub(super) async fn read<F: Feed>(
             left -= 1;
             next = if left > 0 && ended.is_none() { receiver.try_recv() } else { None };
         }
-        // Whatever ended the stream: a session that was paused needs its backfill.
+        // Apply the effects even if the stream has ended, because a paused session needs its
+        // backfill.
         feed.apply(effects);
         if let Some(ended) = ended {
             return ended;
@@ -339,12 +336,12 @@ pub(super) fn handle<F: Feed>(
             link.interest(|interest| interest.lagged(&conversation))
         }
         FromOwner::Unsupported { kind } => {
-            tracing::warn!(kind, shard = %link.shard, "the owner does not know a kind of frame");
+            tracing::warn!(kind, shard = %link.shard, "the shard owner does not support a frame kind");
         }
         FromOwner::Unknown(unknown) => {
-            tracing::debug!(kind = unknown.kind, shard = %link.shard, "ignoring a frame of a newer owner");
+            tracing::debug!(kind = unknown.kind, shard = %link.shard, "ignoring an unknown frame from a newer shard owner");
         }
-        // Seen to by the caller.
+        // Handled by the caller.
         FromOwner::End(_) => {}
     }
 }
@@ -368,10 +365,10 @@ mod tests {
     use crate::delivery::Interest;
     use crate::delivery::dispatcher::Dispatcher;
 
-    /// What the simulator found: the last watcher had left while the owner was away, and the task
-    /// of the link never slept again.
+    /// Regression test from the simulator: when the last watcher left while the owner was down, the
+    /// link's task spun forever.
     #[test]
-    fn a_link_that_has_only_to_unwatch_sleeps() {
+    fn a_link_with_only_pending_unwatches_sleeps() {
         let shard = ShardId {
             zone: ZoneId(1),
             home: RegionId(1),
@@ -384,9 +381,9 @@ mod tests {
         assert_eq!(link.status().watched, 0);
         assert!(
             link.work.notified().now_or_never().is_none(),
-            "whoever looks whether it is needed must not wake it"
+            "checking whether the link is needed must not wake it"
         );
         assert!(link.interest(|interest| interest.has_frames()));
-        assert!(link.work.notified().now_or_never().is_some(), "an open stream is told");
+        assert!(link.work.notified().now_or_never().is_some(), "an open stream is woken");
     }
 }

@@ -12,11 +12,12 @@ use super::Route;
 use super::feed::Feed;
 
 impl<F: Feed> Route<F> {
-    /// The core to ask in the nearest region that holds the conversation, if that is not the region
-    /// that serves it.
+    /// Returns a core in the nearest region that stores the conversation, unless that region owns
+    /// the shard.
     pub(crate) fn replica_of(self: &Arc<Self>, conversation: &ConversationId) -> Option<NodeId> {
         let shard = self.homes.shard_of(conversation);
-        // Which of its rows count, no single shard says.
+        // The rows of a moved single-region conversation span shards, and one replica cannot
+        // determine which are valid.
         if shard.durability == Durability::Region && shard != conversation.shard {
             return None;
         }
@@ -41,7 +42,7 @@ impl<F: Feed> Route<F> {
     }
 }
 
-/// The last change that an answer of an owner shows.
+/// Returns the conversation version that a response reflects, if it has one.
 pub(crate) fn shown_ver(answer: &Answer) -> Option<u64> {
     match answer {
         Answer::Ack(ack) => Some(ack.ver),

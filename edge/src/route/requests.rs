@@ -1,8 +1,7 @@
-//! The requests to one shard: those that the owner has, or gets next, and those that wait for their
-//! turn behind them, fair to who asks.
+//! The requests to one shard: a window of requests in flight, and a fair queue behind it.
 //!
-//! The owner takes requests as they come. So only a window of them is sent, and a user who asks for
-//! much finds the window open for others.
+//! The owner processes requests in arrival order. Limiting the window keeps a heavy user from
+//! delaying the others.
 
 use std::time::Instant;
 
@@ -17,25 +16,24 @@ use wire::{ConversationId, TenantId, UserId};
 
 use super::{OwnerRequest, Reply};
 
-/// Requests without an answer that the owner has.
+/// Maximum number of requests in flight.
 const WINDOW: usize = 1_024;
-/// Bytes of them.
+/// Maximum total size of the requests in flight.
 const WINDOW_BYTES: usize = 4 * 1024 * 1024;
-/// Bytes of requests that wait. Full: the user with the most, in the tenant with the most, loses the
-/// last one.
+/// Maximum total size of the queued requests. On overflow, the newest request of the heaviest user
+/// in the heaviest tenant is rejected.
 const WAITING_BYTES_MAX: usize = 32 * 1024 * 1024;
 
-/// Who asks. None: the edge itself, as one user of one tenant.
+/// The sender of a request. `None` is the edge itself, which counts as one user of one tenant.
 type Requester = Option<(TenantId, UserId)>;
 
-/// See the module.
 pub(super) struct Requests {
     window: Pending<Reply>,
     waiting: FairQueue<Option<TenantId>, Option<UserId>, Request<Reply>>,
 }
 
 impl Requests {
-    /// For so many requests, those that wait included.
+    /// `requests_max` covers both the window and the queue.
     pub(super) fn new(requests_max: usize) -> Self {
         let window = WINDOW.min(requests_max.div_ceil(2));
         Self {
@@ -44,7 +42,7 @@ impl Requests {
         }
     }
 
-    /// Adds a request. Returns the one that there is no room for, if there is one.
+    /// Adds a request. On overflow, returns the callback of the rejected request.
     #[must_use]
     pub(super) fn push(
         &mut self,
@@ -69,15 +67,15 @@ impl Requests {
         self.waiting.shed(|_| true).map(Request::into_taker)
     }
 
-    /// Takes out, in order, what is asked of a conversation and not answered.
+    /// Removes the unanswered requests of a conversation, in order.
     pub(super) fn take(&mut self, conversation: &ConversationId) -> Vec<Request<Reply>> {
         let mut taken = self.window.take(conversation);
         taken.extend(self.waiting.take_out(|request| request.conversation() == conversation));
         taken
     }
 
-    /// Adds a request to another shard, where the conversation was. Returns the one that there is
-    /// no room for, if there is one.
+    /// Adds a request from the conversation's previous shard. On overflow, returns the callback of
+    /// the rejected request.
     #[must_use]
     pub(super) fn push_again(&mut self, request: Request<Reply>) -> Option<Reply> {
         if self.waiting.is_empty() && !self.window.is_full() {
@@ -91,12 +89,13 @@ impl Requests {
         self.wait(requester, request)
     }
 
-    /// A new stream: everything that the last owner had is to be sent again.
+    /// Marks all requests in flight for resending on a new stream.
     pub(super) fn begin_stream(&mut self) {
         self.window.begin_stream();
     }
 
-    /// The next frames to send, at most so many, and those for which the owner lacks a feature.
+    /// Returns up to `max` frames to send, and the requests that need a feature which the owner
+    /// does not support.
     pub(super) fn unsent(
         &mut self,
         max: usize,
@@ -105,7 +104,7 @@ impl Requests {
         while !self.window.is_full()
             && let Some(request) = self.waiting.pop()
         {
-            // There is room, and only requests were put in.
+            // This cannot fail: the window has space, and the queue contains only requests.
             let pushed = self.window.push_again(request);
             debug_assert!(pushed.is_ok());
         }
@@ -113,23 +112,23 @@ impl Requests {
         (self.window.unsent(max), refused)
     }
 
-    /// Whether there is something that could be sent now.
+    /// Returns whether any request can be sent now.
     pub(super) fn has_unsent(&self) -> bool {
         self.window.has_unsent() || (!self.waiting.is_empty() && !self.window.is_full())
     }
 
-    /// The conversation that a request is about, which the owner has.
+    /// Returns the conversation of a request in flight.
     pub(super) fn conversation(&self, rid: u64) -> Option<ConversationId> {
         self.window.conversation(rid)
     }
 
-    /// Takes out the request that this answers, if it is still there, and whether others wait for
-    /// its place.
+    /// Removes an answered request. Returns its callback, if it is still pending, and whether other
+    /// requests are queued.
     pub(super) fn answered(&mut self, rid: u64) -> (Option<Reply>, bool) {
         (self.window.answered(rid), !self.waiting.is_empty())
     }
 
-    /// Takes out those whose time is over.
+    /// Removes the requests whose deadline has passed.
     pub(super) fn expired(&mut self, now: Instant) -> Vec<Reply> {
         let mut expired = self.window.expired(now);
         let waiting = self.waiting.take_out(|request| request.is_expired(now));
@@ -137,12 +136,11 @@ impl Requests {
         expired
     }
 
-    /// How many there are, about.
+    /// Returns the approximate number of requests.
     pub(super) fn len(&self) -> usize {
         self.window.len() + self.waiting.len()
     }
 
-    /// Whether there is none.
     pub(super) fn is_empty(&self) -> bool {
         self.window.is_empty() && self.waiting.is_empty()
     }

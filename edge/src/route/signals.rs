@@ -1,5 +1,5 @@
-//! Signals: what members tell each other in passing. They travel beside the changes of a
-//! conversation, over the same links, and are the first to go when something is full (DESIGN 3.11).
+//! Outgoing signals: typing indicators and receipts. They use the same links as commands, and are
+//! dropped first when a queue is full.
 
 mod receipts;
 
@@ -13,10 +13,10 @@ use wire::stream::ToOwner;
 
 use receipts::Receipts;
 
-/// Signals that wait for one link. The oldest go first.
+/// Maximum number of queued transient signals per link. The oldest is dropped on overflow.
 const WAITING_MAX: usize = 256;
 
-/// Signals on their way to the owner of one shard.
+/// The signals queued for the owner of one shard.
 #[derive(Default)]
 pub(crate) struct Outgoing {
     transient: VecDeque<ToOwner>,
@@ -32,7 +32,7 @@ impl Outgoing {
         self.transient.push_back(ToOwner::Signal { actor, conversation, signal });
     }
 
-    /// Takes a receipt of a session, by its number.
+    /// Queues a receipt of the session with the given number.
     pub(crate) fn push_receipt(
         &mut self,
         (session, actor): (u64, &Actor),
@@ -44,7 +44,8 @@ impl Outgoing {
         }
     }
 
-    /// Those that are due. `with_receipts`: otherwise these wait, and only the last of each counts.
+    /// Takes the signals that are due. Unless `with_receipts` is set, receipts stay queued and are
+    /// coalesced.
     pub(crate) fn take(
         &mut self,
         now: Instant,
@@ -54,22 +55,22 @@ impl Outgoing {
         std::mem::take(&mut self.transient).into_iter().chain(receipts)
     }
 
-    /// Whether there may be something to send later, without another push.
+    /// Returns whether receipts may become due without another push.
     pub(crate) fn has_receipts(&self) -> bool {
         !self.receipts.is_empty()
     }
 
-    /// Begins a stream, perhaps to another owner.
+    /// Starts a new stream, possibly to another owner.
     pub(crate) fn begin_stream(&mut self) {
         self.receipts.begin_stream();
     }
 
-    /// Takes out the receipts of a conversation that is in another shard.
+    /// Removes the receipts of a conversation that has moved to another shard.
     pub(crate) fn take_receipts(&mut self, conversation: &ConversationId) -> Receipts {
         self.receipts.take_conversation(conversation)
     }
 
-    /// Takes them in, at the link of that shard.
+    /// Adds receipts that were taken from another link.
     pub(crate) fn put_receipts(&mut self, taken: Receipts) {
         self.receipts.put(taken);
     }

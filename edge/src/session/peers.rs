@@ -1,8 +1,8 @@
-//! What edges ask of each other. The mesh finds the way, also where there is no direct link.
+//! Requests between edges. The mesh relays them if there is no direct link.
 //!
-//! An edge is asked to end a session whose user goes on at another one, and whether the ticket that
-//! the user has shown is used for the first time. And edges tell each other who is
-//! [there](crate::presence).
+//! When a client resumes at another edge, that edge asks the issuer of the ticket to end the old
+//! session and to confirm that the ticket is unused. This module also accepts
+//! [presence](crate::presence) streams.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,19 +19,19 @@ use wire::{ErrorCode, NodeId, NodeRole};
 use super::Sessions;
 use crate::client::RESUMED_ELSEWHERE;
 
-/// The clocks of two edges may differ by so much.
+/// The tolerated clock difference between edges.
 const CLOCK_SKEW_MS: u64 = 60_000;
-/// A client that resumes waits so long for the edge that it comes from.
+/// How long a resuming client waits for its previous edge.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
-/// An edge that does not answer but lives is asked again for so long: by then it has missed the
-/// heartbeats of the session, and ends it by itself.
+/// How long the request to a live but unresponsive edge is retried. By then that edge has closed
+/// the session for missed heartbeats.
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
 const BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(5));
 
-/// What the device of a ticket had set, or why the ticket is refused.
+/// The device state of a ticket's session, or the reason for rejecting the ticket.
 type Redeemed = Result<DevicePresence, Refusal>;
 
-/// Answers other edges for as long as the mesh runs.
+/// Serves other edges for as long as the mesh runs.
 pub(crate) async fn serve(sessions: Arc<Sessions>) {
     while let Some((peer, purpose, channel)) = sessions.env.mesh.accept().await {
         match purpose {
@@ -44,9 +44,9 @@ pub(crate) async fn serve(sessions: Arc<Sessions>) {
                 let serving = async move { presences.serve(peer, channel).await };
                 sessions.env.tasks.spawn_until_stop("presence", serving);
             }
-            // An edge owns no shard. Dropped, the channel is closed.
+            // An edge owns no shards. Dropping the channel closes it.
             Purpose::Shard(_) | Purpose::Replica | Purpose::Feed { .. } | Purpose::Unknown(_) => {}
-            // The mesh hands these to the console.
+            // The mesh routes these elsewhere.
             Purpose::Report | Purpose::Service => {}
         }
     }
@@ -65,7 +65,7 @@ async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
                 }
             }
             Ok(NodeRequest::Handover { rid, .. }) => {
-                let refusal = Refusal::new(ErrorCode::Forbidden, "an edge serves no shard");
+                let refusal = Refusal::new(ErrorCode::Forbidden, "an edge does not own shards");
                 NodeReply::Done { rid, result: Err(refusal) }
             }
             Ok(NodeRequest::Unknown(unknown)) if unknown.is_skippable() => continue,
@@ -83,20 +83,23 @@ async fn answer(sessions: Arc<Sessions>, peer: NodeId, channel: Channel) {
 
 fn end(sessions: &Sessions, peer: &NodeId, ticket: &ResumeTicket) -> Redeemed {
     if peer.role != NodeRole::Edge {
-        return Err(Refusal::new(ErrorCode::Forbidden, "only edges end sessions"));
+        return Err(Refusal::new(ErrorCode::Forbidden, "only an edge may end a session"));
     }
     let age_ms = unix_ms().saturating_add(CLOCK_SKEW_MS).checked_sub(ticket.made_ms);
     if age_ms.is_none_or(|age_ms| age_ms > RESUME_TTL_S * 1_000 + 2 * CLOCK_SKEW_MS) {
-        return Err(Refusal::new(ErrorCode::ResumeInvalid, "no ticket is of that time"));
+        return Err(Refusal::new(
+            ErrorCode::ResumeInvalid,
+            "the ticket has expired or is dated in the future",
+        ));
     }
     end_here(sessions, ticket)
 }
 
 pub(crate) fn ticket_reused() -> Refusal {
-    Refusal::new(ErrorCode::ResumeInvalid, "the ticket was used before")
+    Refusal::new(ErrorCode::ResumeInvalid, "the ticket has already been used")
 }
 
-/// Uses a ticket of this edge, and ends its session if that is still open.
+/// Redeems a ticket that this edge issued, and closes its session if that is still open.
 fn end_here(sessions: &Sessions, ticket: &ResumeTicket) -> Redeemed {
     let device =
         sessions.auth.used_tickets.take(ticket).then(|| sessions.presences.hand_over(ticket));
@@ -107,9 +110,8 @@ fn end_here(sessions: &Sessions, ticket: &ResumeTicket) -> Redeemed {
     device.ok_or_else(ticket_reused)
 }
 
-/// Ends the session of a ticket at the edge that has made it, and says whether the ticket is used
-/// for the first time. None when that edge is gone, or does not answer in time; then it is told as
-/// soon as it can be.
+/// Redeems a ticket at the edge that issued it, which ends its session. Returns `None` if that edge
+/// is dead or times out. After a timeout, the request is retried in the background.
 pub(crate) async fn end_session(
     sessions: &Arc<Sessions>,
     ticket: &ResumeTicket,
@@ -122,7 +124,7 @@ pub(crate) async fn end_session(
         return Some(redeemed);
     }
     if is_alive(sessions, ticket) {
-        tracing::info!(edge = %ticket.edge, "the edge of a resumed session does not answer, asking again");
+        tracing::info!(edge = %ticket.edge, "the previous edge of a resumed session is not responding, retrying");
         let retry = retry(sessions.clone(), ticket.clone());
         sessions.env.tasks.spawn_until_stop("end session", retry);
     }
@@ -143,7 +145,7 @@ fn is_alive(sessions: &Sessions, ticket: &ResumeTicket) -> bool {
     sessions.env.mesh.membership().borrow().is_alive(&ticket.edge)
 }
 
-/// One attempt. None: no answer.
+/// Makes one attempt. Returns `None` if there is no response.
 async fn request_end(sessions: &Sessions, ticket: &ResumeTicket) -> Option<Redeemed> {
     if !is_alive(sessions, ticket) {
         return None;

@@ -1,5 +1,4 @@
-//! What a client asks on its session. Checks are `wire`'s and the home's; here a frame finds its
-//! way.
+//! Dispatches the frames of a client. `wire` and the home validate them.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,17 +24,17 @@ use crate::outbox::frame::{self, Echo};
 use crate::problem::internal;
 use crate::route::OwnerRequest;
 
-/// Users whose presence is asked for at the price of one frame.
+/// A presence watch is charged one extra frame for this many users.
 const PRESENCES_PER_FRAME: usize = 100;
 
-/// What a text frame was.
+/// The kind of frame that was handled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Handled {
-    /// Something that is answered.
+    /// An ordinary request, whether it was accepted or rejected.
     Request,
-    /// A `sync` or a `resume`. Events wait until it is placed.
+    /// A `sync` or a `resume`. Events are held back until the backfill has processed it.
     Sync,
-    /// No frame of the protocol, which a client may not send too often.
+    /// An invalid frame, which counts towards closing the session.
     Malformed,
 }
 
@@ -46,7 +45,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         Ok(request) => request,
         Err(error) => return reject(session, error),
     };
-    // Changes of messages cost the log what messages do, and are counted with them.
+    // Amendments cost as much log space as messages, so they are charged as sends.
     if !matches!(body, RequestBody::Send { .. } | RequestBody::Amend { .. })
         && let Err(refusal) = sessions.admission.rates.take(&session.actor, RequestKind::Frame)
     {
@@ -87,7 +86,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             return Handled::Sync;
         }
         RequestBody::Resume { .. } if !is_first => {
-            let why = "a resume is the first frame of its session";
+            let why = "resume must be the first frame of a session";
             let echo = Echo { re: id, ..Echo::default() };
             let refusal = Refusal::new(ErrorCode::ResumeInvalid, why);
             session.outbox.answer(frame::error(echo, refusal));
@@ -117,7 +116,8 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
     Handled::Request
 }
 
-/// Whether a signal may go to a conversation. It is answered only if not.
+/// Returns whether a signal may be sent to a conversation. The client gets a response only on
+/// error.
 fn check_signal(
     sessions: &Sessions,
     session: &Arc<Session>,
@@ -133,7 +133,7 @@ fn check_signal(
         reject(refusal);
         return false;
     }
-    // The home drops a stranger's signal without a word, and it alone knows who is one.
+    // The home silently drops signals from non-members, so query it to give the client an error.
     if !session.is_attached(&conversation) {
         let empty_page = Query::History { before: Some(1), after: None, limit: 1, notes: false };
         let reply = Box::new(|answer: Result<Answer, Refusal>| {
@@ -150,7 +150,7 @@ fn check_signal(
     true
 }
 
-/// Every user is answered for, so many of them count as more frames.
+/// Each watched user produces a response, so a long list is charged as several frames.
 fn watch_presence(
     sessions: &Sessions,
     session: &Arc<Session>,
@@ -189,7 +189,7 @@ fn typing(
     }
 }
 
-/// In a task of its own: the token's key may have to be fetched.
+/// Runs in its own task, because the token's key may have to be fetched.
 async fn answer_renewal(
     sessions: Arc<Sessions>,
     session: Arc<Session>,
@@ -204,7 +204,7 @@ async fn answer_renewal(
     session.end_requests(1);
 }
 
-/// The session goes on for as long as another token of its user allows.
+/// Extends the session with a new token of the same user.
 async fn renew_token(
     sessions: &Sessions,
     session: &Session,
@@ -216,7 +216,7 @@ async fn renew_token(
     let actor = &session.actor;
     let is_same_device = claims.device.is_none() || claims.device == actor.device;
     if (&claims.tenant, &claims.user) != (&actor.tenant, &actor.user) || !is_same_device {
-        return Err(refused("the token is another user's, or another device's".to_owned()));
+        return Err(refused("the token belongs to another user or device".to_owned()));
     }
     let expires_at_ms = sessions.env.limits.session_ends_ms(claims.session_exp_ms, unix_ms());
     session.renew(expires_at_ms, claims.signed_by);
@@ -242,7 +242,7 @@ fn send(
     change(sessions, session, (echo, Some(message_id)), conversation, UserCommand::Send(draft));
 }
 
-/// Asks the home for a change that is answered by `message.ack`.
+/// Sends the home a command whose response is a `message.ack`.
 fn change(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
@@ -274,7 +274,7 @@ fn change(
     }
 }
 
-/// Resolves attachments and passes the queued commands on, in order.
+/// Resolves attachments and submits the queued commands in order.
 async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversation: ConversationId) {
     let mut outcome = Ok(());
     while let Some((mut command, reply)) = session.send_queues.pop(&conversation) {
@@ -290,7 +290,8 @@ async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversatio
             );
             continue;
         };
-        // A retryable refusal also meets the commands behind it, or they would pass the retry.
+        // A retryable error also fails the commands queued behind this one, or they would overtake
+        // its retry.
         if !refusal.code.is_retryable() {
             outcome = Ok(());
         }
@@ -298,10 +299,10 @@ async fn drain_sends(sessions: Arc<Sessions>, session: Arc<Session>, conversatio
     }
 }
 
-/// Counts a message, or a change of one.
+/// Charges a message or amendment to the rate limit.
 ///
 /// # Errors
-/// `rate_limited`, until the time that an earlier message was given is over.
+/// `rate_limited`, also until the retry delay of an earlier rejected message has passed.
 fn count_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
     let now_ms = sessions.env.now_ms();
     if let Some(wait_ms) = session.sends_refused_ms(now_ms) {
@@ -314,12 +315,12 @@ fn count_send(sessions: &Sessions, session: &Session) -> Result<(), Refusal> {
     taken
 }
 
-/// A message that a session has sent, or changed.
+/// A message or amendment that awaits its acknowledgement.
 struct PendingAck {
     session: Arc<Session>,
     echo: Echo,
     conversation: ConversationId,
-    /// Of a new message.
+    /// Set for new messages.
     message_id: Option<MessageId>,
 }
 
@@ -343,6 +344,6 @@ fn reject(session: &Session, error: RequestError) -> Handled {
     let RequestError { code, message, re, conversation_id, client_msg_id } = error;
     let echo = Echo { re, conversation_id, client_msg_id };
     session.outbox.answer(frame::error(echo, Refusal::new(code, message)));
-    // Types of a later version and bodies that are too long are no abuse.
+    // Unknown frame types and oversized bodies do not count as abuse.
     if code == ErrorCode::BadFrame { Handled::Malformed } else { Handled::Request }
 }

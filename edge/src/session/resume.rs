@@ -1,11 +1,11 @@
-//! `resume`: a session takes the place of an earlier one, at this edge or at any other.
+//! `resume`: a session replaces an earlier one, at this edge or another.
 //!
-//! Each `hello` carries a ticket. It names the edge and the session, and that edge says whether it
-//! is used for the first time, and ends the session with 4003. What the client missed is brought as
-//! for a `sync`, and what the device had set goes on.
+//! Each `hello` carries a ticket that identifies the edge and the session. That edge checks that
+//! the ticket is unused and closes the old session with 4003. The client is then caught up as for a
+//! `sync`, and its presence state carries over.
 //!
-//! An edge that is gone can say nothing, and its sessions are gone with it. The edge that is shown
-//! such a ticket then remembers it. So it is used once at each of the edges that are left.
+//! If the issuing edge is gone, so are its sessions. The edge that receives the ticket then records
+//! it locally, so the ticket can be used once at each remaining edge.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -26,7 +26,7 @@ use crate::client::backfill_queue::BackfillRequest;
 use crate::outbox::frame::{self, Echo};
 use crate::route::feed::Watches as _;
 
-/// The ticket of a session.
+/// Issues the resume ticket of a session.
 pub(super) fn ticket(sessions: &Sessions, session: &Session) -> String {
     sessions.auth.verifier().issue_resume(&ResumeTicket {
         tenant: session.actor.tenant.clone(),
@@ -38,7 +38,7 @@ pub(super) fn ticket(sessions: &Sessions, session: &Session) -> String {
     })
 }
 
-/// Answers a `resume`, once its ticket is used. Live events wait for it.
+/// Redeems the ticket and responds to the `resume`. Live events are held back until then.
 pub(super) async fn resume(
     sessions: Arc<Sessions>,
     session: Arc<Session>,
@@ -63,7 +63,7 @@ pub(super) async fn resume(
             let echo = Echo { re, ..Echo::default() };
             session.outbox.answer(frame::error(echo, refusal));
             session.end_requests(backfill::weight(after.len()));
-            // It may still say with a `sync` what it has.
+            // Give the client time to fall back to a `sync`.
             session.outbox.settle(Settling::begin_again);
             tokio::time::sleep(sessions.env.limits.settle).await;
             session.outbox.settle(Settling::pass);
@@ -71,13 +71,13 @@ pub(super) async fn resume(
     }
 }
 
-/// Only in the simulator's test of its own checker: elsewhere a fail point is nothing.
+/// A fault that the simulator injects to test its checker. Always false in other builds.
 fn loses_interest() -> bool {
     fail::fail_point!("interest-lost-on-resume", |_| true);
     false
 }
 
-/// Uses a ticket, and ends the session that it is of.
+/// Verifies and redeems a ticket, which ends its session.
 async fn redeem(
     sessions: &Arc<Sessions>,
     session: &Session,
@@ -89,7 +89,7 @@ async fn redeem(
         Err(error) => return invalid(format!("the ticket is not valid: {error}")),
     };
     if (&ticket.tenant, &ticket.user) != (&session.actor.tenant, &session.actor.user) {
-        return invalid("the ticket is another user's".to_owned());
+        return invalid("the ticket belongs to another user".to_owned());
     }
     let answer = peers::end_session(sessions, &ticket).await;
     answer.unwrap_or_else(|| {

@@ -1,9 +1,8 @@
-//! The first moments of a session: which conversations are its user's, the wish to get their
-//! events, and `hello`.
+//! Session startup: lists the user's conversations, subscribes to them, and sends `hello`.
 //!
-//! `hello` waits until all of them are watched, so that from there on nothing is missed. A home
-//! that does not answer in time is not waited for: its conversations are attached as soon as it
-//! does.
+//! `hello` is delayed until all conversations are watched, so that no later event is missed. If a
+//! home does not respond in time, `hello` is sent anyway and its conversations are attached when it
+//! responds.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -24,10 +23,10 @@ use crate::outbox::encoded::Encoded;
 use crate::outbox::frame;
 use crate::problem::internal;
 
-/// Pause before a user's own stream is asked again after it has failed to answer.
+/// Delay before a failed request to the user's own stream is retried.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
-/// Attaches the session and puts `hello` into its outbox.
+/// Attaches the session and queues `hello`.
 pub(super) async fn start(
     sessions: &Arc<Sessions>,
     session: &Arc<Session>,
@@ -38,16 +37,17 @@ pub(super) async fn start(
     let guard = AttachGuard::new(held, on_progress);
     let (sessions_of_task, session_of_task) = (sessions.clone(), session.clone());
     sessions.env.tasks.spawn_until_stop("attach", attach(sessions_of_task, session_of_task, guard));
-    // Nothing is ever sent: it ends when the last guard is dropped.
+    // The channel carries no value. It closes when the last guard is dropped.
     let attached = sessions.env.stop.run_until_cancelled(attached.recv());
     if tokio::time::timeout(sessions.env.limits.hello_wait, attached).await.is_err() {
         metrics::counter!("hearth_edge_late_attaches_total").increment(1);
-        tracing::info!(session = session.number, "hello goes out before all homes have answered");
+        tracing::info!(session = session.number, "sending hello before all homes have responded");
     }
     session.outbox.answer(hello(sessions, session));
 }
 
-/// Attaches the user's own stream and every conversation that it names, however long that takes.
+/// Attaches the user's own stream and every conversation listed in it, retrying until the session
+/// ends.
 async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGuard) {
     let actor = &session.actor;
     let Some(own) = sessions.env.world.user_stream_id(&actor.tenant, &actor.user) else { return };
@@ -82,18 +82,19 @@ async fn attach(sessions: Arc<Sessions>, session: Arc<Session>, guard: AttachGua
             }
             Err(refusal) if refusal.code.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
             Err(refusal) => {
-                tracing::error!(session = session.number, code = %refusal.code, "the user's own stream cannot be read");
+                tracing::error!(session = session.number, code = %refusal.code, "failed to read the user's own stream");
                 return;
             }
         }
     }
 }
 
-/// Before `hello`: whoever has it can be added to conversations.
+/// Registers the user before `hello`, so that they can be added to conversations once they have
+/// received it.
 async fn register(sessions: &Sessions, session: &Session) {
     while let Err(refusal) = known_users::register(&sessions.route, &session.actor).await {
         if !refusal.code.is_retryable() || session.outbox.is_closed() {
-            tracing::warn!(session = session.number, code = %refusal.code, "the user cannot be registered");
+            tracing::warn!(session = session.number, code = %refusal.code, "failed to register the user");
             return;
         }
         tokio::time::sleep(RETRY_DELAY).await;

@@ -1,10 +1,9 @@
-//! Sessions over plain HTTP, for places where no WebSocket gets through: [server-sent
-//! events](events) and [long polls](poll).
+//! Sessions over plain HTTP, for networks that block WebSockets: [server-sent events](events) and
+//! [long polling](poll).
 //!
-//! Such a client only reads; what it asks, it asks over the [API](crate::api). Its session ends
-//! with the request. So every event comes with a [cursor], which says where the client
-//! stands, and the next request, at any edge, goes on from there. The session itself is the same as
-//! on a WebSocket, with the same outbox and the same backfill.
+//! These sessions only receive; clients send through the [API](crate::api). A session ends with its
+//! request, so each event carries a [cursor] from which the next request continues, at any edge.
+//! The outbox and the backfill are the same as for a WebSocket.
 
 mod cursor;
 pub(crate) mod events;
@@ -35,30 +34,31 @@ use crate::outbox::{Bound, Close, Outgoing};
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// A client is sent away so soon when the home of a conversation does not answer: with its next
-/// request it may get those events too.
+/// A session that is missing a conversation because its home is down is closed after this time, so
+/// that the next request can try again.
 const INCOMPLETE_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// The client is to come again with its cursor.
-const RECONNECT: Close = Close { code: close::GOING_AWAY, reason: "go on with another request" };
+/// Ends the response, so that the client reconnects with its cursor.
+const RECONNECT: Close = Close { code: close::GOING_AWAY, reason: "reconnect to continue" };
 
-/// A session that is read by the one request that has begun it.
+/// Reads a session on behalf of the request that opened it.
 struct Reader {
     open: OpenSession,
     tracker: Tracker,
-    /// The last term of each conversation, as far as the client was behind there.
+    /// The latest epoch of each conversation in which the client is behind.
     terms: BTreeMap<ConversationId, Epoch>,
-    /// What the client has missed is still to come.
+    /// Whether the catch-up is still in progress.
     is_behind: bool,
-    /// Conversations of which this client gets nothing now. Its cursor stays before what they have.
+    /// Conversations that this request does not deliver. The cursor does not advance past their
+    /// events.
     excluded: BTreeSet<ConversationId>,
 }
 
-/// A session; dropped, it ends.
+/// Ends the session on drop.
 struct OpenSession {
     shared: Arc<Shared>,
     session: Arc<Session>,
-    /// Among those that hold an HTTP connection: enough are left for everybody else.
+    /// Limits how many HTTP connections sessions can occupy.
     _permit: OwnedSemaphorePermit,
 }
 
@@ -68,19 +68,18 @@ impl Drop for OpenSession {
     }
 }
 
-/// What the client is sent next.
+/// The next item to send to the client.
 enum Next {
-    /// A sign of life is wanted.
     Ping,
     Event {
-        /// Its type.
+        /// The event type.
         kind: String,
-        /// The envelope.
+        /// The complete envelope.
         json: String,
     },
 }
 
-/// What of an event says where it belongs.
+/// The fields of an event that determine its position.
 #[derive(Deserialize)]
 struct Head<'a> {
     #[serde(borrow, rename = "type")]
@@ -97,8 +96,8 @@ struct Payload {
     code: Option<ErrorCode>,
 }
 
-/// A conversation of the user: since which change they are in it, and its last change if its home
-/// has answered.
+/// The version at which the user joined a conversation, and the conversation's head if its home has
+/// responded.
 #[derive(Clone, Copy, Default)]
 struct Membership {
     at_ver: u64,
@@ -106,7 +105,7 @@ struct Membership {
 }
 
 impl Reader {
-    /// Begins a session that goes on from there; without a cursor, from now.
+    /// Opens a session that continues from the cursor, or from now if there is none.
     async fn begin(
         shared: Arc<Shared>,
         claims: auth::Claims,
@@ -140,11 +139,11 @@ impl Reader {
         if let Some(choice) = presence {
             open.shared.presences.set(&open.session, choice.into());
         }
-        // A home that answers later tells nobody any more.
+        // Responses that arrive after this point are ignored.
         let (memberships, own) =
             std::mem::take(&mut *progress.lock().unwrap_or_else(PoisonError::into_inner));
         let Some(own) = own else {
-            let detail = "the home of the user does not answer; try again";
+            let detail = "the user's home is not responding; retry later";
             return Err(Refused::new(ErrorCode::HomeUnavailable, detail));
         };
         let since_ms =
@@ -159,7 +158,7 @@ impl Reader {
         let mut reader = Self { open, tracker, terms, is_behind: false, excluded };
         for (id, leave) in left {
             match leave {
-                // The tracker drops what the client has.
+                // The tracker drops the event if the client already has it.
                 Some((_, frame)) => reader.open.session.outbox.answer(frame),
                 None => drop(reader.excluded.insert(id)),
             }
@@ -171,7 +170,7 @@ impl Reader {
         Ok(reader)
     }
 
-    /// Has the client sent what it missed, and then the rest.
+    /// Starts sending the client the events that it missed, followed by live events.
     async fn catch_up(
         &mut self,
         memberships: &BTreeMap<ConversationId, Membership>,
@@ -190,7 +189,7 @@ impl Reader {
         Ok(())
     }
 
-    /// Ends the session in a while.
+    /// Closes the session after [`INCOMPLETE_TIMEOUT`].
     fn close_soon(&self) {
         let session = self.open.session.clone();
         self.open.shared.env.tasks.spawn_until_stop("incomplete session", async move {
@@ -199,12 +198,12 @@ impl Reader {
         });
     }
 
-    /// Where the client stands with what it was sent so far.
+    /// Returns the cursor after the events sent so far.
     fn cursor(&self) -> String {
         cursor::encode(&self.open.session.actor, &self.tracker.cursor(), unix_ms())
     }
 
-    /// What comes next; none when the session has ended.
+    /// Returns the next item, or `None` when the session has ended.
     fn poll_next(&mut self, cx: &mut Context<'_>) -> Poll<Option<Next>> {
         loop {
             let OpenSession { shared, session, .. } = &self.open;
@@ -215,7 +214,7 @@ impl Reader {
             let mut taken = None;
             session.outbox.take(Bound::new(&shared.env.limits), 0, |next| taken = Some(next));
             let Some(taken) = taken else { return Poll::Pending };
-            // Whoever reads is alive.
+            // Polling the session counts as activity.
             session.note_alive(shared.env.now_ms());
             match taken {
                 Outgoing::Ping => return Poll::Ready(Some(Next::Ping)),
@@ -228,14 +227,14 @@ impl Reader {
         }
     }
 
-    /// The event as its client gets it, if it is for the client. The cursor is behind it then.
+    /// Advances the cursor past a frame, and returns the event unless the client should not get it.
     fn read(&mut self, frame: &Encoded) -> Option<Next> {
         let json = frame.json();
         let text = std::str::from_utf8(&json).ok()?;
         let Head { kind, conversation_id, payload } = match serde_json::from_str(text) {
             Ok(head) => head,
             Err(error) => {
-                tracing::error!(%error, "an event without a head, the client is not told");
+                tracing::error!(%error, "dropping an event whose envelope cannot be parsed");
                 return None;
             }
         };
@@ -245,13 +244,13 @@ impl Reader {
                 return None;
             }
             if code.is_some_and(ErrorCode::is_retryable) {
-                // What was missed there could not be brought: the next request tries again.
+                // The backfill of this conversation failed. The next request retries it.
                 self.excluded.insert(conversation);
                 self.close_soon();
                 return None;
             }
             if let Some(ver) = ver {
-                // A `sync.reset` has no epoch: the client goes on from what was the last change.
+                // A `sync.reset` has no epoch, so use that of the conversation's head.
                 let term = || self.terms.get(&conversation).copied();
                 let epoch = epoch.map(Epoch).or_else(term).unwrap_or_default();
                 let change = ChangeAt { ver, epoch, ts_ms: ts_ms.unwrap_or_else(unix_ms) };
@@ -262,7 +261,7 @@ impl Reader {
         }
         if kind == "sync.done" {
             self.is_behind = false;
-            // The client has not asked for it, the cursor has.
+            // The client sent no `sync`, so it does not get this frame.
             if self.excluded.is_empty() {
                 self.tracker.caught_up();
             }
@@ -275,7 +274,7 @@ impl Reader {
     }
 }
 
-/// The claims of a session on this device.
+/// Binds the claims to the requested device.
 fn on_device(claims: auth::Claims, device: Option<String>) -> Result<auth::Claims, Refused> {
     let device = device.map(DeviceId::new).transpose();
     let device = device.map_err(|error| Refused::bad_request(error.to_string()))?;

@@ -1,4 +1,4 @@
-//! Sessions on WebSockets: the socket, the frames on it, and the loop between it and the session.
+//! The WebSocket transport.
 
 mod framing;
 pub(crate) mod handshake;
@@ -16,15 +16,15 @@ use crate::session::Starting;
 use crate::shared::Shared;
 use socket::Socket;
 
-/// How long a client has to take a close and go.
+/// The timeout of the closing handshake.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
-/// The same when the edge stops.
+/// The close timeout when the edge stops.
 const CLOSE_TIMEOUT_AT_STOP: Duration = Duration::from_millis(300);
 
-/// Runs a session to its end.
+/// Runs a session until it ends.
 #[expect(
     clippy::manual_async_fn,
-    reason = "an async fn holds the socket twice: as its argument and as its variable"
+    reason = "an async fn would store the socket twice, as an argument and as a local"
 )]
 fn run<S: AsyncRead + AsyncWrite + Unpin + Send>(
     shared: Arc<Shared>,
@@ -61,7 +61,7 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(
         shared.env.stop.cancelled().await;
         tokio::time::sleep(CLOSE_TIMEOUT_AT_STOP).await;
     };
-    // A client that takes no close is cut off.
+    // Drop the connection if the client does not complete the close.
     tokio::select! {
         _ = closed => {}
         () = tokio::time::sleep(CLOSE_TIMEOUT) => {}

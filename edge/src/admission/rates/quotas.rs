@@ -1,4 +1,4 @@
-//! How large a tenant's buckets are, and how fast they refill.
+//! The sizes and refill rates of a tenant's token buckets.
 
 use std::num::NonZeroU32;
 use std::time::Duration;
@@ -6,16 +6,15 @@ use std::time::Duration;
 use governor::Quota;
 use topology::world::TenantLimits;
 
-/// How many seconds of [`TenantLimits::frames_per_second`] may come at once.
+/// The burst size for [`TenantLimits::frames_per_second`], in seconds.
 const FRAMES_BURST_SECONDS: u16 = 4;
-/// The region is told of what was taken up to two turns later. That much more its buckets hold, or
-/// they would refuse what an edge rightly lets pass.
+/// Usage reaches the region up to two sync intervals late. Regional buckets are larger by this
+/// much, so that they do not reject what an edge correctly admitted.
 const SYNC_DELAY: Duration = Duration::from_secs(2);
 
-/// See the module.
 pub(super) struct Quotas {
     pub(super) sends: Quota,
-    /// Of the whole tenant.
+    /// The quota of the whole tenant.
     pub(super) all_sends: Option<Quota>,
     pub(super) conversations: Quota,
     pub(super) members: Quota,
@@ -44,7 +43,8 @@ impl Quotas {
     }
 }
 
-/// So many of something, and the full bucket of the region, as time.
+/// Returns the cost of `count` tokens and the capacity of the regional bucket, both as refill
+/// times.
 pub(super) fn as_durations(quota: Quota, count: u32) -> (Duration, Duration) {
     let each = quota.replenish_interval();
     (each.saturating_mul(count), each.saturating_mul(quota.burst_size().get()) + SYNC_DELAY)

@@ -1,7 +1,7 @@
-//! The same limits over all edges of a region. Each edge counts by itself and lets pass at once; once
-//! a second it [tells](crate::region) what each user has taken, and hears who has taken too much
-//! over all edges. They wait until that is paid for. So a user with sessions at several edges has
-//! the burst of each, once, and not more of it in the long run.
+//! Applies the rate limits across all edges of a region. Each edge admits requests from its local
+//! buckets, [reports](crate::region) the usage once a second, and learns which users are over the
+//! regional limit and for how long. A user with sessions at several edges therefore gets each
+//! edge's burst once, but no higher sustained rate.
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -11,28 +11,27 @@ use std::time::Duration;
 use tokio::time::Instant;
 use wire::{TenantId, UserId};
 
-/// Users who are counted at once. Full: what others ask is counted by this edge alone.
+/// Maximum number of tracked accounts. Beyond it, only the local limits apply.
 const ACCOUNTS_MAX: usize = 100_000;
 
-/// Whose it is, none: the whole tenant's; and what is counted.
+/// The tenant, the user (`None` for the whole tenant) and the kind of request.
 pub(crate) type Key = (TenantId, Option<UserId>, &'static str);
 
-/// What somebody has taken since the region was told.
+/// The usage of one account since the last report.
 pub(crate) struct Usage {
     pub(crate) key: Key,
     pub(crate) count: u32,
 }
 
-/// See the module.
 pub(crate) struct RegionalRates {
-    /// There is no other edge in the region: nothing is counted here.
+    /// Set when the region has no other edge, which disables tracking.
     is_alone: AtomicBool,
     accounts: Mutex<HashMap<Key, Account>>,
 }
 
 #[derive(Default)]
 struct Account {
-    /// Not told yet.
+    /// Usage that has not been reported yet.
     taken: u32,
     refused_until: Option<Instant>,
 }
@@ -54,10 +53,10 @@ impl RegionalRates {
         }
     }
 
-    /// Counts what the edge itself would let pass.
+    /// Records usage that the local limits have admitted.
     ///
     /// # Errors
-    /// With the time after which it would be taken.
+    /// Returns the retry delay if the account is over the regional limit.
     pub(super) fn take(
         &self,
         tenant: &TenantId,
@@ -84,7 +83,7 @@ impl RegionalRates {
         }
     }
 
-    /// What the region is to be told now.
+    /// Takes the usage to report, and evicts the accounts that are not blocked.
     pub(crate) fn taken(&self) -> Vec<Usage> {
         let now = Instant::now();
         let mut accounts = self.accounts();
@@ -98,7 +97,7 @@ impl RegionalRates {
         taken
     }
 
-    /// Refuses more of it for so long.
+    /// Blocks an account for `wait`.
     pub(crate) fn refuse(&self, key: Key, wait: Duration) {
         if !wait.is_zero() {
             let until = Instant::now() + wait;

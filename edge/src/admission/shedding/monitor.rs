@@ -1,4 +1,4 @@
-//! From the measured delay to all parts of the edge that shed something.
+//! Measures the scheduling delay and applies the resulting shedding level.
 
 use std::sync::atomic::Ordering;
 use std::task::Poll;
@@ -9,7 +9,6 @@ use tokio::time::Instant;
 
 use crate::admission::Admission;
 
-/// Decides what is shed, as told several times a second.
 pub(crate) struct LoadMonitor {
     overload: Overload,
     delay: metrics::Gauge,
@@ -26,7 +25,7 @@ impl LoadMonitor {
         }
     }
 
-    /// Measures the delay, in a task that was `due` then.
+    /// Takes one sample. `due` is when the calling task should have run.
     pub(crate) async fn measure(&mut self, admission: &Admission, due: Instant) {
         let late = due.elapsed().max(run_queue_wait().await);
         let now_ms = admission.env.now_ms();
@@ -41,16 +40,16 @@ impl LoadMonitor {
         if self.overload.take_report(now_ms) {
             let delay_ms = delay.as_millis();
             if shed.is_empty() {
-                tracing::info!(edge = %admission.env.node, delay_ms, "work does not wait any more, nothing is shed");
+                tracing::info!(edge = %admission.env.node, delay_ms, "overload ended, no longer shedding load");
             } else {
-                tracing::warn!(edge = %admission.env.node, delay_ms, ?shed, "work waits too long, shedding some of it");
+                tracing::warn!(edge = %admission.env.node, delay_ms, ?shed, "scheduling delay is too high, shedding load");
             }
         }
     }
 }
 
-/// How long a task waits behind all that are ready. A task that a timer wakes may pass them, in
-/// tokio's LIFO slot; one that wakes itself never does.
+/// Measures how long a task waits behind all ready tasks. A task woken by a timer may skip the
+/// queue through tokio's LIFO slot, but a task that wakes itself cannot.
 async fn run_queue_wait() -> Duration {
     let mut queued: Option<Instant> = None;
     std::future::poll_fn(|cx| match queued.replace(Instant::now()) {

@@ -1,8 +1,8 @@
-//! Receipts on their way to the owner of one shard: of each session and conversation the highest,
-//! and not too often.
+//! Coalesces and rate-limits the receipts for the owner of one shard. Only the highest receipt per
+//! session and conversation is sent.
 //!
-//! An owner commits them within a second or so. When it dies before that, the next one gets what was
-//! said lately once more.
+//! An owner commits receipts within about a second. Recent receipts are resent to the next owner in
+//! case the previous one failed before that.
 
 use std::collections::HashMap;
 use std::time::{Duration, Instant};
@@ -12,18 +12,17 @@ use wire::command::Actor;
 use wire::signal::Signal;
 use wire::stream::ToOwner;
 
-/// A session's receipts of one conversation go to the owner no more often.
+/// Minimum interval between the receipts of one session in one conversation.
 const SEND_INTERVAL: Duration = Duration::from_secs(1);
-/// They are kept so long after they were sent: longer than an owner takes to commit them.
+/// How long a sent receipt is kept for resending. This exceeds the owner's commit delay.
 const RETENTION: Duration = Duration::from_secs(10);
-/// Conversations of sessions that are kept. More are refused.
+/// Maximum number of session and conversation pairs. Receipts for further pairs are dropped.
 const ENTRIES_MAX: usize = 16_384;
 
-/// See the module.
 #[derive(Default)]
 pub(crate) struct Receipts(HashMap<(ConversationId, u64), Cursors>);
 
-/// What a session has said of a conversation.
+/// The receipts of one session in one conversation.
 struct Cursors {
     actor: Actor,
     read: Cursor,
@@ -39,7 +38,7 @@ struct Cursor {
 }
 
 impl Cursor {
-    /// What is to be sent, if anything.
+    /// Returns the position if it has not been sent yet.
     fn take(&mut self) -> Option<u64> {
         let updates = (self.highest > self.sent).then_some(self.highest);
         self.sent = self.highest;
@@ -48,7 +47,7 @@ impl Cursor {
 }
 
 impl Receipts {
-    /// Takes what a session says. Returns false when there is no room for it.
+    /// Records a receipt. Returns false if the table is full.
     pub(super) fn push(
         &mut self,
         session: u64,
@@ -74,7 +73,7 @@ impl Receipts {
         true
     }
 
-    /// Those that are due, and forgets those that need not be sent again.
+    /// Takes the receipts that are due, and evicts those past their retention.
     pub(super) fn take(&mut self, now: Instant) -> Vec<ToOwner> {
         let mut frames = Vec::new();
         self.0.retain(|(conversation, _), cursors| {
@@ -82,8 +81,8 @@ impl Receipts {
             if since.is_some_and(|since| since < SEND_INTERVAL) {
                 return true;
             }
-            // Whoever has read something has got it, so that is not said twice, unless the first
-            // is a secret.
+            // A read receipt implies delivery, so it goes first and makes the other redundant. A
+            // hidden read receipt goes last, so that the delivery is still announced.
             let mut updates = [(true, cursors.read.take()), (false, cursors.delivered.take())];
             if cursors.private {
                 updates.reverse();
@@ -103,14 +102,14 @@ impl Receipts {
         frames
     }
 
-    /// Another owner may not know what the last one was told.
+    /// Marks all receipts for resending, because a new owner may not have them.
     pub(super) fn begin_stream(&mut self) {
         for cursors in self.0.values_mut() {
             (cursors.read.sent, cursors.delivered.sent, cursors.sent_at) = (0, 0, None);
         }
     }
 
-    /// Takes out what was said of a conversation: it is in another shard.
+    /// Removes the receipts of a conversation that has moved to another shard.
     pub(super) fn take_conversation(&mut self, conversation: &ConversationId) -> Self {
         let mut taken = Self(self.0.extract_if(|(of, _), _| of == conversation).collect());
         taken.begin_stream();
@@ -161,7 +160,7 @@ mod tests {
     }
 
     #[test]
-    fn the_highest_of_a_second_is_sent_and_to_a_new_owner_what_was_said_lately() {
+    fn receipts_are_coalesced_per_second_and_resent_to_a_new_owner() {
         let (mut receipts, start) = (Receipts::default(), Instant::now());
         let at = |ms| start + Duration::from_millis(ms);
         push(&mut receipts, 1, 1, true, 5);
@@ -181,7 +180,7 @@ mod tests {
     }
 
     #[test]
-    fn a_conversation_that_moves_takes_its_receipts_along() {
+    fn receipts_follow_a_conversation_that_moves() {
         let (mut here, mut there) = (Receipts::default(), Receipts::default());
         let now = Instant::now();
         push(&mut here, 1, 1, true, 5);

@@ -1,7 +1,7 @@
-//! A [`Cursor`] as the text that clients carry and do not look into.
+//! The opaque text form of a [`Cursor`].
 //!
-//! It is bound to its user by a digest, so that a text of another user, or a damaged one, is found
-//! out. It is no secret and no proof: whoever changes theirs changes what they are sent.
+//! A digest binds it to its user and detects corruption. It is neither secret nor authenticated: a
+//! client that modifies its cursor only changes which of its own events it receives.
 
 use conversation::delivery::cursor::Cursor;
 use data_encoding::BASE64URL_NOPAD;
@@ -11,7 +11,6 @@ use wire::{ErrorCode, codec};
 
 use crate::problem::Refused;
 
-/// A cursor is good for so long.
 const LIFETIME_MS: u64 = 24 * 3_600 * 1_000;
 const DIGEST_BYTES: usize = 8;
 
@@ -24,9 +23,9 @@ pub(super) fn encode(actor: &Actor, cursor: &Cursor, now_ms: u64) -> String {
 }
 
 /// # Errors
-/// `cursor_expired`, or `bad_request` for what is no cursor of this user.
+/// `cursor_expired`, or `bad_request` if the text is not a cursor of this user.
 pub(super) fn read(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Refused> {
-    let unknown = || Refused::bad_request("the cursor is not one that this user was given");
+    let unknown = || Refused::bad_request("the cursor is invalid or belongs to another user");
     let bytes = BASE64URL_NOPAD.decode(text.as_bytes()).map_err(|_| unknown())?;
     let (claimed, fields) = bytes.split_at_checked(DIGEST_BYTES).ok_or_else(unknown)?;
     if claimed != digest(actor, fields) {
@@ -39,9 +38,12 @@ pub(super) fn read(actor: &Actor, text: &str, now_ms: u64) -> Result<Cursor, Ref
     Ok(cursor)
 }
 
-/// The client starts anew: with its inbox, and events from now on.
+/// Returns the error that makes a client reload its inbox and continue without a cursor.
 pub(super) fn expired(why: &str) -> Refused {
-    Refused::new(ErrorCode::CursorExpired, format!("{why}: read the inbox, and start without one"))
+    Refused::new(
+        ErrorCode::CursorExpired,
+        format!("{why}; reload the inbox and reconnect without a cursor"),
+    )
 }
 
 fn digest(actor: &Actor, fields: &[u8]) -> [u8; DIGEST_BYTES] {
@@ -52,7 +54,7 @@ fn digest(actor: &Actor, fields: &[u8]) -> [u8; DIGEST_BYTES] {
     context.update(fields);
     let digest = context.finish();
     let (first, _) = digest.as_ref().split_at(DIGEST_BYTES);
-    first.try_into().expect("the length that was split off")
+    first.try_into().expect("the slice has the length of a digest")
 }
 
 #[cfg(test)]
@@ -70,7 +72,7 @@ mod tests {
     }
 
     #[test]
-    fn a_cursor_is_read_for_a_day_by_its_user_alone() {
+    fn a_cursor_is_valid_for_one_day_and_one_user() {
         let (ann, bob) = (actor("ann"), actor("bob"));
         let cursor = Tracker::begin(NOW_MS, std::iter::empty(), None).cursor();
         let text = encode(&ann, &cursor, NOW_MS);

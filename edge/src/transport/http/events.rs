@@ -21,12 +21,11 @@ use crate::problem::Refused;
 use crate::shared::Shared;
 
 const LAST_EVENT_ID: HeaderName = HeaderName::from_static("last-event-id");
-/// Tells nginx, and others that heed it, not to gather what is sent.
+/// Disables response buffering in nginx and compatible proxies.
 const BUFFERING: HeaderName = HeaderName::from_static("x-accel-buffering");
-/// Clients whose stream has ended come again after such a time, so that they do not come at once.
+/// The range of the random reconnect delay, which keeps clients from reconnecting together.
 const RETRY_MS: std::ops::Range<u64> = 500..2_000;
 
-/// Whose events.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct EventsParams {
@@ -66,7 +65,8 @@ fn encode(next: Next, reader: &Reader) -> Event {
     match next {
         Next::Ping => Event::default().comment("still here"),
         Next::Event { kind, json } => {
-            // It can only be white space in the `meta` of a message, and would end the line.
+            // A carriage return can only be whitespace in a message's `meta`, and would end the SSE
+            // line.
             let json = if json.contains('\r') { json.replace('\r', " ") } else { json };
             Event::default().id(reader.cursor()).event(kind).data(json)
         }

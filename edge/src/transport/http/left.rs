@@ -1,5 +1,5 @@
-//! Conversations that a user has left lately. No session is attached to them any more, so a client
-//! that was between two requests then would never learn of it.
+//! Finds the conversations that a user has recently left. New sessions are not attached to them, so
+//! a client that was between two requests would otherwise miss the event.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,10 +16,11 @@ use super::missing::{changes, search};
 use crate::outbox::encoded::Encoded;
 use crate::shared::Shared;
 
-/// The `conversation.left` of a user, and its place. None: the home does not answer.
+/// A `conversation.left` event and its position, or `None` if the home did not respond.
 pub(super) type Leave = Option<(ChangeAt, Encoded)>;
 
-/// The leaves that the user's own stream has noted after `since_ms`, and no join since.
+/// Returns the leaves recorded in the user's own stream after `since_ms` and not followed by a
+/// join.
 pub(super) async fn since(
     shared: &Arc<Shared>,
     user: &UserId,
@@ -45,9 +46,10 @@ pub(super) async fn since(
         else {
             return Some((id, None));
         };
-        // After the loss of a region another change may stand there.
+        // After the loss of a region, this version may hold a different change.
         let leave = page.pop().filter(|delivery| delivery.change.removes(user))?;
-        // With the time of the note, cursors name it for as long as it is found here.
+        // Use the timestamp from the user's stream, so that cursors track the leave for as long as
+        // this search finds it.
         let at = ChangeAt { ver, epoch: leave.change.epoch, ts_ms };
         Some((id, Some((at, shared.dispatcher.encoder.encode(leave).seen_by(user)?))))
     };

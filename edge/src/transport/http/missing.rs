@@ -1,4 +1,4 @@
-//! What a client lacks that comes again with a cursor: after which change, for each conversation.
+//! Translates a cursor into the version after which each conversation must be synced.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -17,16 +17,16 @@ use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
 
-/// Searches at once.
+/// Maximum number of concurrent searches.
 const SEARCHES_MAX: usize = 8;
-/// Changes read at once by a search.
+/// The page size of a search.
 const PAGE: u16 = 32;
 
-/// After which change the client lacks something. Conversations whose home does not say it are left
-/// out.
+/// Returns the sync position of each conversation in which the client is behind. Conversations
+/// whose home does not respond are added to `excluded`.
 ///
 /// # Errors
-/// `cursor_expired` when too many conversations have changed.
+/// `cursor_expired` if too many conversations have changed.
 pub(super) async fn after(
     shared: &Arc<Shared>,
     memberships: &BTreeMap<ConversationId, Membership>,
@@ -35,7 +35,7 @@ pub(super) async fn after(
 ) -> Result<BTreeMap<ConversationId, SyncAfter>, Refused> {
     let missing_in = |(id, membership): (&ConversationId, &Membership)| {
         let missing = from.missing(id, membership.head?);
-        // Nothing before the change that has made the user a member is theirs.
+        // The user may not see changes from before they joined.
         let joined_after = membership.at_ver.saturating_sub(1);
         (missing != Missing::Nothing).then_some((*id, missing, joined_after))
     };
@@ -44,7 +44,7 @@ pub(super) async fn after(
         |id, missing| memberships[id].head.is_some_and(|head| missing == Missing::After(head.ver));
     let changed = behind.iter().filter(|(id, missing, _)| !is_at_head(id, *missing));
     if changed.count() > 2 * NAMED_MAX {
-        return Err(expired("too many conversations have changed since"));
+        return Err(expired("too many conversations have changed"));
     }
     let searches = behind.into_iter().map(|(id, missing, joined_after)| async move {
         let ver = match missing {
@@ -65,8 +65,8 @@ pub(super) async fn after(
     Ok(after)
 }
 
-/// The last change that the client has, not after `up_to`. It reads backwards, and no further than
-/// a `sync` brings.
+/// Finds the last change up to `up_to` that the client has. Searches backwards, at most as far as a
+/// `sync` can catch up.
 pub(super) async fn search(
     shared: &Arc<Shared>,
     conversation: ConversationId,

@@ -1,4 +1,4 @@
-//! `GET /v1/poll`: the events after a cursor, or the first that come within a time.
+//! `GET /v1/poll`: returns the events after a cursor, or waits for the next ones.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,18 +19,17 @@ use crate::extract::UserWithParams;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
-/// The longest wait, and the one when none is asked for: shorter than proxies wait for an answer.
+/// The maximum and default wait, both below common proxy timeouts.
 const WAIT_MS_MAX: u64 = 30_000;
 const WAIT_MS_DEFAULT: u64 = 25_000;
-/// Events in one answer, and their bytes, about.
+/// Soft limits on the events in one response.
 const EVENTS_MAX: usize = 256;
 const BYTES_MAX: usize = 1024 * 1024;
-/// A client that has missed something waits so long for it, however short its wait.
+/// How long a poll waits for missed events, even if `wait_ms` is shorter.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(5);
-/// What comes so soon after another event goes with it.
+/// Events that follow each other within this time are returned together.
 const BATCH_WINDOW: Duration = Duration::from_millis(20);
 
-/// What is asked for.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct PollParams {
@@ -46,7 +45,7 @@ pub(crate) async fn poll(
 ) -> Result<([(http::HeaderName, HeaderValue); 1], JsonResponse<PollResponse>), Refused> {
     let wait_ms = wait_ms.unwrap_or(WAIT_MS_DEFAULT);
     if wait_ms > WAIT_MS_MAX {
-        return Err(Refused::bad_request(format!("wait_ms is not within 0 and {WAIT_MS_MAX}")));
+        return Err(Refused::bad_request(format!("wait_ms must be between 0 and {WAIT_MS_MAX}")));
     }
     let from = cursor.map(|cursor| cursor::read(&user.actor, &cursor, unix_ms())).transpose()?;
     let mut reader = Reader::begin(shared, user.claims, (device_id, presence), from).await?;
@@ -62,7 +61,7 @@ async fn collect_events(reader: &mut Reader, wait: Duration) -> Vec<Box<RawValue
     while events.len() < EVENTS_MAX && bytes < BYTES_MAX {
         let next = timeout_at(until, std::future::poll_fn(|cx| reader.poll_next(cx))).await;
         match next {
-            // Every session is told anew who is there: no reason to answer.
+            // Every new session gets a presence snapshot, so presence alone does not end the poll.
             Ok(Some(Next::Event { kind, json })) if kind == "presence" => {
                 presence_events.extend(RawValue::from_string(json).ok());
             }
@@ -71,9 +70,9 @@ async fn collect_events(reader: &mut Reader, wait: Duration) -> Vec<Box<RawValue
                 events.extend(RawValue::from_string(json).ok());
                 until = Instant::now() + BATCH_WINDOW;
             }
-            // Each poll would say it again.
+            // Skip `hello`, which every poll would repeat, and pings.
             Ok(Some(Next::Event { .. } | Next::Ping)) => {}
-            // However short the wait, what was missed comes first.
+            // Keep waiting for missed events, even past `wait_ms`.
             Err(_) if reader.is_behind && events.is_empty() && Instant::now() < missed_until => {
                 until = Instant::now() + BATCH_WINDOW;
             }

@@ -1,16 +1,15 @@
-//! WebSocket frames (RFC 6455, section 5.2). A server does not mask, so one frame serves every
-//! socket.
+//! WebSocket control frames (RFC 6455, section 5.2) and write batching.
 
 use bytes::{Bytes, BytesMut};
 
 const CLOSE: u8 = 0x88;
-/// Longest reason of a close, bytes: a control frame carries 125, the code takes 2.
+/// Maximum size of a close reason. A control frame carries 125 bytes, of which the code takes 2.
 const REASON_BYTES_MAX: usize = 123;
 
 /// A ping without payload.
 pub(super) const PING: Bytes = Bytes::from_static(&[0x89, 0]);
 
-/// A close frame.
+/// Builds a close frame.
 pub(super) fn close(code: u16, reason: &str) -> Bytes {
     let cut = (0..=reason.len().min(REASON_BYTES_MAX))
         .rev()
@@ -23,7 +22,7 @@ pub(super) fn close(code: u16, reason: &str) -> Bytes {
     out.into()
 }
 
-/// Frames that go out in one write: a single one as it is, several copied together.
+/// The frames of one write. A single frame is not copied; several are concatenated.
 #[derive(Default)]
 pub(super) struct Batch {
     first: Option<Bytes>,
@@ -53,7 +52,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_close_reason_is_cut_at_a_character() {
+    fn a_close_reason_is_truncated_at_a_character_boundary() {
         let frame = close(1009, &"é".repeat(100));
         assert_eq!(frame[1], 2 + 122);
         assert!(std::str::from_utf8(&frame[4..]).is_ok());

@@ -1,4 +1,4 @@
-//! The opening handshake of a WebSocket (RFC 6455, section 4.2), to the letter.
+//! A strict implementation of the WebSocket opening handshake (RFC 6455, section 4.2).
 
 use axum::body::Body;
 use axum::response::{IntoResponse, Response};
@@ -12,16 +12,16 @@ use wire::ErrorCode;
 
 use crate::problem::Refused;
 
-/// The only version that there is.
+/// The only defined protocol version.
 const VERSION: HeaderValue = HeaderValue::from_static("13");
-/// A key is so many bytes, in base64.
+/// The decoded size of `Sec-WebSocket-Key`.
 const KEY_BYTES: usize = 16;
 
-/// The answer that switches protocols.
+/// Returns the 101 response.
 ///
 /// # Errors
-/// The answer to a request that is no handshake: 426 with the version that is wanted, or 400 for a
-/// key that is none.
+/// A 426 response with the supported version if the request is not a handshake, or a 400 response
+/// if its key is invalid.
 pub(crate) fn accept<B>(request: &Request<B>) -> Result<Response, Box<Response>> {
     let headers = request.headers();
     let is_handshake = request.method() == Method::GET
@@ -35,7 +35,7 @@ pub(crate) fn accept<B>(request: &Request<B>) -> Result<Response, Box<Response>>
     let key = only(headers, &SEC_WEBSOCKET_KEY).map(HeaderValue::as_bytes);
     let key = key.filter(|key| BASE64.decode(key).is_ok_and(|decoded| decoded.len() == KEY_BYTES));
     let Some(key) = key else {
-        let refused = Refused::bad_request("Sec-WebSocket-Key is not 16 bytes in base64");
+        let refused = Refused::bad_request("Sec-WebSocket-Key must be 16 bytes in base64");
         return Err(Box::new(refused.into_response()));
     };
     let accept =
@@ -52,7 +52,7 @@ pub(crate) fn accept<B>(request: &Request<B>) -> Result<Response, Box<Response>>
 fn upgrade_required() -> Response {
     let refused = Refused::new(
         ErrorCode::BadRequest,
-        "this is a WebSocket: GET over HTTP/1.1 with the headers of RFC 6455",
+        "this endpoint requires a WebSocket upgrade over HTTP/1.1 (RFC 6455)",
     );
     let mut response = refused.status(StatusCode::UPGRADE_REQUIRED).into_response();
     let headers = response.headers_mut();
@@ -62,13 +62,13 @@ fn upgrade_required() -> Response {
     response
 }
 
-/// Whether a list of tokens has this one, in any case.
+/// Returns whether a comma-separated header contains a token, ignoring case.
 fn has_token(headers: &HeaderMap, name: &HeaderName, token: &str) -> bool {
     let values = headers.get_all(name).iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split(',')).any(|found| found.trim().eq_ignore_ascii_case(token))
 }
 
-/// The value of a header that stands there once.
+/// Returns the value of a header that occurs exactly once.
 fn only<'a>(headers: &'a HeaderMap, name: &HeaderName) -> Option<&'a HeaderValue> {
     let mut values = headers.get_all(name).iter();
     values.next().filter(|_| values.next().is_none())
@@ -103,7 +103,7 @@ mod tests {
     }
 
     #[test]
-    fn a_request_that_is_no_handshake_is_told_the_version_that_is_wanted() {
+    fn an_invalid_handshake_gets_426_with_the_supported_version() {
         for change in [
             [("connection", "keep-alive")],
             [("connection", "")],

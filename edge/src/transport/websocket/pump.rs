@@ -1,5 +1,5 @@
-//! The loop of a session on a WebSocket: writes what waits, reads what comes, sleeps. One future
-//! without await points, so that its state is the few fields below.
+//! The I/O loop of a WebSocket session. It is a hand-written future, so that an idle session stores
+//! only the few fields of [`Pump`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -21,25 +21,25 @@ use crate::outbox::{Bound, Close, Outgoing};
 use crate::session::requests::{self, Handled};
 use crate::shared::Shared;
 
-/// Frames handled before others get their turn.
+/// Maximum number of frames handled before yielding to other tasks.
 const FRAMES_PER_POLL: usize = 64;
-/// Small frames that wait together are copied into one write of at most so many bytes.
+/// Small queued frames are coalesced into writes of up to this size.
 const COALESCE_BYTES: usize = 16 * 1024;
-/// Answers that may wait before the client is read again.
+/// The number of queued responses at which reading from the client pauses.
 const ANSWERS_MAX: usize = 128;
 
 /// Why a session ended.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum End {
-    /// We close it.
+    /// The edge closes the session.
     Close(Close),
-    /// The client closed; its close is echoed.
+    /// The client sent a close frame, which is echoed.
     ClientClosed,
-    /// The socket is gone.
+    /// The connection was lost.
     Disconnected,
 }
 
-/// How often a client may talk nonsense.
+/// Counts malformed frames in a fixed window.
 #[derive(Default)]
 struct BadFrameCounter {
     since_ms: u64,
@@ -47,7 +47,7 @@ struct BadFrameCounter {
 }
 
 impl BadFrameCounter {
-    /// Counts one bad frame; true when that is enough.
+    /// Counts a malformed frame. Returns true once `max` is reached.
     fn exceeds_limit(&mut self, now_ms: u64, window: Duration, max: u32) -> bool {
         if u128::from(now_ms.saturating_sub(self.since_ms)) >= window.as_millis() {
             *self = Self { since_ms: now_ms, count: 0 };
@@ -57,14 +57,14 @@ impl BadFrameCounter {
     }
 }
 
-/// A large frame that waits for its user's [turn](crate::transport::turns). So do the frames behind
-/// it, but not those of the other direction.
+/// A large frame that is delayed by its user's byte-rate limit. It also delays later frames in the
+/// same direction.
 struct Throttled<T> {
     throttle: Pin<Box<Sleep>>,
     frame: T,
 }
 
-/// The turn that a frame of so many bytes has to wait for, if any.
+/// Charges a frame to the byte-rate limit, and returns a timer if the frame must wait.
 fn throttle(shared: &Shared, session: &Session, bytes: usize) -> Option<Pin<Box<Sleep>>> {
     if bytes < LARGE_FRAME_BYTES || session.outbox.closing().is_some() {
         return None;
@@ -78,15 +78,15 @@ struct Pump<'a, S> {
     session: &'a Arc<Session>,
     socket: &'a mut Socket<S>,
     abuse: BadFrameCounter,
-    /// How long events wait for a first frame of the client.
+    /// Holds events back until the client's first frame, or until it fires.
     settle: Option<Pin<Box<Sleep>>>,
-    /// How long the answers that wait hold a close back.
+    /// Bounds how long queued responses may delay a close.
     closing: Option<Pin<Box<Sleep>>>,
     unhandled: Option<Box<Throttled<Utf8Bytes>>>,
     unwritten: Option<Box<Throttled<Bytes>>>,
 }
 
-/// Runs until the session ends. Events are held back for a moment, see [`crate::Limits::settle`].
+/// Runs until the session ends. Events are held back at first; see [`crate::Limits::settle`].
 pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
     shared: &Arc<Shared>,
     session: &Arc<Session>,
@@ -103,7 +103,7 @@ pub(crate) async fn pump<S: AsyncRead + AsyncWrite + Unpin>(
 impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     fn poll(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         self.session.outbox.register(cx);
-        // The frame that waits may be the first one, and a `sync`.
+        // A throttled inbound frame may be the client's first, and may be a `sync`.
         if self.unhandled.is_none()
             && self.settle.as_mut().is_some_and(|sleep| sleep.as_mut().poll(cx).is_ready())
         {
@@ -132,7 +132,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         Poll::Pending
     }
 
-    /// The next thing that came in, once it has its turn.
+    /// Returns the next inbound message once the byte-rate limit allows it.
     fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
         loop {
             if let Some(waiting) = &mut self.unhandled {
@@ -150,7 +150,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         }
     }
 
-    /// Ready only when the socket is gone. A session that closes waits for no turn.
+    /// Ready only if the connection is lost. A closing session is not throttled.
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         loop {
             if let Some(waiting) = &mut self.unwritten
@@ -173,7 +173,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         }
     }
 
-    /// Writes until the outbox is empty, the socket is full, or a frame has to wait for its turn.
+    /// Writes until the outbox is empty, the socket is full, or a frame is throttled.
     fn write_until_throttled(&mut self, cx: &mut Context<'_>) -> Poll<End> {
         let bound = Bound::new(&self.shared.env.limits);
         let (shared, session, waiting) = (self.shared, self.session, &mut self.unwritten);
@@ -206,8 +206,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         }
     }
 
-    /// Ready when the answers have left, or the client does not take them in time: an ack that is
-    /// earned leaves before the close.
+    /// Ready when the queued responses have been written or the close timeout passes. This sends
+    /// pending acks before the close frame.
     fn poll_responses_flushed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         if self.session.outbox.answers() == 0 {
             return Poll::Ready(());
@@ -216,8 +216,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
         self.closing.get_or_insert_with(timer).as_mut().poll(cx)
     }
 
-    /// A client is not read while too much of what it asked is under way: TCP tells it to wait. The
-    /// answers wake this task.
+    /// Applies backpressure: the client is not read while too many of its requests or responses are
+    /// pending. Responses wake this task.
     fn may_read(&self) -> bool {
         self.session.requests() < self.shared.env.limits.requests_per_session
             && self.session.outbox.answers() < ANSWERS_MAX
@@ -261,7 +261,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn only_many_bad_frames_in_a_short_time_are_too_much() {
+    fn only_bad_frames_within_one_window_reach_the_limit() {
         let window = Duration::from_secs(10);
         let mut abuse = BadFrameCounter::default();
         assert!((0..19).all(|n| !abuse.exceeds_limit(1_000 + n, window, 20)));

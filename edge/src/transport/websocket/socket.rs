@@ -1,9 +1,9 @@
-//! One client's WebSocket. tungstenite reads it: frames, fragments, masks, UTF-8, limits, pongs. We
-//! write it ourselves, from buffers that all sockets share, so an event that goes to thousands is
-//! never copied for one of them.
+//! One client's WebSocket. tungstenite handles reading: fragments, masks, UTF-8, size limits and
+//! pongs. Writes bypass it and use buffers shared by all sockets, so that an event is not copied
+//! for each recipient.
 //!
-//! Pongs and the echo of a close, which tungstenite makes while it reads, are gathered aside and go
-//! out between two frames.
+//! The pongs and close echoes that tungstenite produces while reading are buffered and sent between
+//! frames.
 
 use std::io::{self, Read, Write};
 use std::mem::MaybeUninit;
@@ -20,47 +20,45 @@ use wire::limits;
 use super::framing;
 use crate::outbox::Close;
 
-/// The read buffer is zeroed before every read, and kept while idle: small is fast and cheap here.
+/// The read buffer is zeroed before every read and kept while idle, so it should be small.
 const READ_BUFFER_BYTES: usize = 512;
-/// One system call reads so much, onto the stack.
+/// The size of the stack buffer for one read system call.
 const READ_BYTES: usize = 16 * 1024;
-/// Pongs that may wait. Beyond it the socket is not read.
+/// Maximum size of the buffered control frames. Reading pauses above it.
 const CONTROL_BYTES_MAX: usize = 2 * 1024;
-/// Read and thrown away after a close from our side, so that the close is not lost to a reset:
-/// bytes at most.
+/// Maximum number of bytes that are read and discarded after sending a close, so that a TCP reset
+/// does not destroy the close frame.
 const LINGER_BYTES: usize = 32 * 1024 * 1024;
 
-/// See the module.
 pub(crate) struct Socket<S> {
     io: S,
     parser: WebSocketContext,
-    /// Read and not parsed yet: it came with the HTTP request, or the read buffer had no room for it.
+    /// Unparsed input that arrived with the HTTP request or did not fit into the read buffer.
     early: Bytes,
-    /// Pongs and close echoes that tungstenite wants to send.
+    /// Pongs and close echoes that have not been written yet.
     controls: Vec<u8>,
-    /// What of the current buffer is not written yet.
+    /// The unwritten part of the current buffer.
     writing: Bytes,
-    /// The socket has taken something since it was last asked.
+    /// Whether a write has succeeded since the last [`Self::take_progress`].
     progressed: bool,
 }
 
-/// What came in.
+/// The result of a read.
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Incoming {
-    /// A text message.
     Text(tokio_tungstenite::tungstenite::Utf8Bytes),
-    /// A ping or a pong: a sign of life.
+    /// A ping or a pong.
     Heartbeat,
-    /// The client closes; its close is echoed.
+    /// The client sent a close frame, which is echoed.
     Closed,
-    /// The socket is gone.
+    /// The connection was lost.
     Disconnected,
-    /// The client broke the protocol or a limit: close with this.
+    /// The client violated the protocol or a limit, and must be closed with this code.
     Violation(Close),
 }
 
 impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
-    /// Around a stream after its upgrade; `early` was read beyond the request.
+    /// Wraps an upgraded stream. `early` holds the bytes that were read past the HTTP request.
     pub(crate) fn new(io: S, early: Bytes) -> Self {
         let config = WebSocketConfig::default()
             .read_buffer_size(READ_BUFFER_BYTES)
@@ -68,13 +66,13 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             .max_write_buffer_size(CONTROL_BYTES_MAX)
             .max_message_size(Some(limits::FRAME_BYTES))
             .max_frame_size(Some(limits::FRAME_BYTES));
-        // Even an empty one would keep the whole buffer of the request alive.
+        // Even an empty slice would keep the request's whole buffer alive.
         let early = if early.is_empty() { Bytes::new() } else { early };
         let parser = WebSocketContext::new(Role::Server, Some(config));
         Self { io, parser, early, controls: Vec::new(), writing: Bytes::new(), progressed: false }
     }
 
-    /// Reads one message. Pending also while too many pongs wait to be written.
+    /// Reads one message. Also pending while too many control frames are buffered.
     pub(crate) fn poll_read(&mut self, cx: &mut Context<'_>) -> Poll<Incoming> {
         if self.controls.len() > CONTROL_BYTES_MAX {
             return Poll::Pending;
@@ -85,7 +83,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             Ok(Message::Text(text)) => Incoming::Text(text),
             Ok(Message::Binary(_)) => Incoming::Violation(UNSUPPORTED),
             Ok(Message::Ping(_)) => {
-                // Only gathers the pong: the side never blocks.
+                // This only buffers the pong, so it never blocks.
                 let _ = parser.flush(&mut parser_io);
                 Incoming::Heartbeat
             }
@@ -101,8 +99,8 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
         })
     }
 
-    /// Writes all there is: the rest of the last buffer, controls, then what `next` gives. Ready
-    /// when nothing is left.
+    /// Writes the rest of the current buffer, the control frames, and then the buffers from `next`.
+    /// Ready when everything is flushed.
     pub(crate) fn poll_write(
         &mut self,
         cx: &mut Context<'_>,
@@ -114,7 +112,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
                     (false, _) => std::mem::take(&mut self.controls).into(),
                     (true, next) => match next() {
                         Some(bytes) => bytes,
-                        // Below TLS something may still wait.
+                        // TLS may still have buffered data.
                         None => return Pin::new(&mut self.io).poll_flush(cx),
                     },
                 };
@@ -126,33 +124,33 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
             self.progressed = true;
             self.writing.advance(written);
             if self.writing.is_empty() {
-                // Lets go of the shared buffer.
+                // Release the shared buffer.
                 self.writing = Bytes::new();
             }
         }
     }
 
-    /// Gives it what `next` has held back. Nothing may have been written since.
+    /// Sets the next buffer to one that `next` held back. Nothing may have been written in between.
     pub(crate) fn write_next(&mut self, bytes: Bytes) {
         debug_assert!(self.writing.is_empty());
         self.writing = bytes;
     }
 
-    /// Whether the socket has taken something since this was last asked.
+    /// Returns whether a write has succeeded since the last call.
     pub(crate) fn take_progress(&mut self) -> bool {
         std::mem::take(&mut self.progressed)
     }
 
-    /// Writes what is begun and then a close, and waits for the client to go. A socket that is
-    /// dropped with unread bytes sends a reset, which would overtake the close: so what still comes
-    /// is read and thrown away. The caller bounds the time.
+    /// Finishes the current write, sends a close frame, and discards input until the client
+    /// disconnects. Dropping a socket with unread data would send a reset that could overtake the
+    /// close frame. The caller must apply a timeout.
     pub(crate) async fn close(&mut self, close: Close) -> io::Result<()> {
         let mut last = Some(framing::close(close.code, close.reason));
         std::future::poll_fn(|cx| self.poll_write(cx, || last.take())).await?;
         self.linger().await
     }
 
-    /// Writes what is begun (the echo of a close), then as [`Socket::close`].
+    /// Like [`Socket::close`], but sends the buffered echo of the client's close frame.
     pub(crate) async fn finish_close(&mut self) -> io::Result<()> {
         std::future::poll_fn(|cx| self.poll_write(cx, || None)).await?;
         self.linger().await
@@ -173,13 +171,14 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Socket<S> {
     }
 }
 
-const UNSUPPORTED: Close = Close { code: close::UNSUPPORTED, reason: "only text frames" };
+const UNSUPPORTED: Close =
+    Close { code: close::UNSUPPORTED, reason: "only text frames are supported" };
 
 fn classify_error(error: &Error) -> Incoming {
     let closed = |code, reason| Incoming::Violation(Close { code, reason });
     match error {
         Error::Capacity(CapacityError::MessageTooLong { .. }) => {
-            closed(close::TOO_LARGE, "over the frame limit")
+            closed(close::TOO_LARGE, "the frame is too large")
         }
         Error::Utf8(_) => closed(close::NOT_UTF8, "text is not UTF-8"),
         Error::Io(_)
@@ -188,11 +187,12 @@ fn classify_error(error: &Error) -> Incoming {
         | Error::Protocol(
             tokio_tungstenite::tungstenite::error::ProtocolError::ResetWithoutClosingHandshake,
         ) => Incoming::Disconnected,
-        _ => closed(close::PROTOCOL, "not WebSocket"),
+        _ => closed(close::PROTOCOL, "WebSocket protocol error"),
     }
 }
 
-/// The stream as tungstenite sees it while it reads: reads from the socket, "writes" aside.
+/// The blocking stream that tungstenite sees. Reads poll the socket, and writes go to the control
+/// buffer.
 struct ParserIo<'a, 'b, S> {
     io: &'a mut S,
     cx: &'a mut Context<'b>,
@@ -241,7 +241,7 @@ mod tests {
     use super::*;
 
     #[tokio::test]
-    async fn what_waits_below_is_on_its_way_before_nothing_is_left() {
+    async fn a_write_is_not_ready_until_the_inner_stream_is_flushed() {
         let (near, mut far) = duplex(64);
         let mut socket = Socket::new(BufStream::new(near), Bytes::new());
         let frame = Bytes::from(vec![7; 100]);

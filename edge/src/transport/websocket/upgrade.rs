@@ -60,7 +60,7 @@ pub(crate) async fn stream(
     if let Some(number) = claims.number
         && !shared.auth.spent_tokens.spend(number, claims.exp_ms)
     {
-        let detail = "this stream token has opened a session; ask for another";
+        let detail = "this stream token has already been used; request a new one";
         return Refused::new(ErrorCode::Unauthenticated, detail).into_response();
     }
     let upgrade = hyper::upgrade::on(&mut request);
@@ -84,7 +84,7 @@ async fn admit_stream(
     Parameters::<NoParams>::of(uri)?;
     match headers.get(ORIGIN) {
         Some(origin) if !allows_origin(&shared.origins, origin) => {
-            let detail = "pages of this origin may not use this edge";
+            let detail = "this origin is not allowed";
             Err(Refused::new(ErrorCode::Forbidden, detail))
         }
         _ => Ok(claims),
