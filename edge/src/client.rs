@@ -115,7 +115,7 @@ impl Session {
     }
 
     /// Stores the privacy settings unless newer ones are already known.
-    pub(crate) fn allow(&self, privacy_settings: PrivacySettings) {
+    pub(crate) fn set_privacy_settings(&self, privacy_settings: PrivacySettings) {
         let mut known = self.privacy_settings.lock().unwrap_or_else(PoisonError::into_inner);
         if known.as_ref().is_none_or(|known| known.privacy.since <= privacy_settings.privacy.since)
         {
@@ -233,7 +233,7 @@ impl Session {
     /// Completes one pending request and queues its response.
     pub(crate) fn end_request(&self, answer: Encoded) {
         self.pending_requests.fetch_sub(1, Ordering::Relaxed);
-        self.outbox.answer(answer);
+        self.outbox.respond(answer);
     }
 
     /// Completes a pending request whose response was queued separately.

@@ -95,7 +95,7 @@ fn collect(
                 let slow = overflow.is_some();
                 effects.backfills.push(Backfill { session, conversation, have, slow });
             }
-            Effect::Detached(who) => who.session.note_detached(&conversation),
+            Effect::Detached(recipient) => recipient.session.note_detached(&conversation),
             Effect::Hole { after_ver } => {
                 effects.holes.push(Hole { conversation, after_ver, stream })
             }
@@ -119,14 +119,14 @@ impl Interest {
     ) {
         let Some(is_new) = session.note_attached(conversation) else { return };
         let watched = &mut self.conversations.entry(conversation).or_default().watched;
-        let who = || Recipient::new(session.clone(), guard);
+        let recipient = || Recipient::new(session.clone(), guard);
         match from {
             // The notice that the user was added again may arrive before the change that removed
             // them.
             StartAt::After(ver) if !is_new => watched.note_readd(session.id(), ver),
             StartAt::Now { .. } if !is_new => {}
             StartAt::After(ver) => {
-                let decided = watched.join(who(), ver);
+                let decided = watched.join(recipient(), ver);
                 let is_unwatched = watched.is_unwatched();
                 collect(conversation, self.streams, decided, effects);
                 if is_unwatched {
@@ -136,7 +136,7 @@ impl Interest {
                 }
             }
             StartAt::Now { at_ver } => {
-                watched.ask_for(who(), at_ver);
+                watched.ask_for(recipient(), at_ver);
                 self.mark_dirty(conversation);
             }
         }
@@ -173,9 +173,10 @@ impl Interest {
                 // Older owners omit the timestamp, so assume that the change is recent.
                 let ts_ms = head_ts_ms.unwrap_or(u64::MAX);
                 let at = ChangeAt { ver: head_ver, epoch: head_epoch.unwrap_or_default(), ts_ms };
-                let pending =
-                    watched.asked_by(rid).filter(|who| is_member(&who.session.actor.user));
-                pending.for_each(|who| who.report(conversation, at));
+                let pending = watched
+                    .asked_by(rid)
+                    .filter(|recipient| is_member(&recipient.session.actor.user));
+                pending.for_each(|recipient| recipient.report(conversation, at));
                 if skips_gaps() {
                     watched.skip_to(head, head_epoch);
                 }

@@ -37,7 +37,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
     let count = u32::try_from(sessions.len()).unwrap_or(u32::MAX).max(1);
     let slot = |n: usize| window / count * u32::try_from(n).unwrap_or(u32::MAX);
     for (n, session) in sessions.iter().enumerate() {
-        session.outbox.answer(goaway(shared, session, slot(n)));
+        session.outbox.respond(goaway(shared, session, slot(n)));
     }
     for (n, session) in sessions.iter().enumerate() {
         let end = started + slot(n) + GRACE;
@@ -60,7 +60,7 @@ pub(crate) async fn drain(shared: &Arc<Shared>, window: Duration) {
 pub(crate) fn close_all(shared: &Shared) {
     for session in shared.sessions.registry.all() {
         if session.outbox.closing().is_none() {
-            session.outbox.answer(goaway(shared, &session, Duration::ZERO));
+            session.outbox.respond(goaway(shared, &session, Duration::ZERO));
         }
         session.outbox.close(GOING_AWAY);
     }

@@ -148,23 +148,20 @@ impl<T: DeserializeOwned> Parameters<T> {
 }
 
 /// The authenticated user and the query parameters of a request.
-pub(crate) struct UserWithParams<T> {
-    pub(crate) user: User,
-    pub(crate) parameters: T,
-}
+pub(crate) struct UserQuery<T>(pub(crate) User, pub(crate) T);
 
-impl<T: DeserializeOwned> FromRequestParts<Arc<Shared>> for UserWithParams<T> {
+impl<T: DeserializeOwned> FromRequestParts<Arc<Shared>> for UserQuery<T> {
     type Rejection = Refused;
 
     async fn from_request_parts(parts: &mut Parts, shared: &Arc<Shared>) -> Result<Self, Refused> {
         let user = User::admit(parts, shared).await?;
-        Ok(Self { user, parameters: Parameters::of(&parts.uri)? })
+        Ok(Self(user, Parameters::of(&parts.uri)?))
     }
 }
 
 /// Validates a `limit` parameter against `1..=max`.
-pub(crate) fn limit(asked: Option<u16>, default: u16, max: u16) -> Result<u16, Refused> {
-    let limit = asked.unwrap_or(default);
+pub(crate) fn limit(requested: Option<u16>, default: u16, max: u16) -> Result<u16, Refused> {
+    let limit = requested.unwrap_or(default);
     if (1..=max).contains(&limit) {
         return Ok(limit);
     }

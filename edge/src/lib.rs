@@ -65,12 +65,12 @@ use std::time::Duration;
 
 pub use auth::issuers::{Document, Fetch, FetchError};
 pub use env::EdgeUrls;
-pub use listener::proxies::{Proxies, ProxiesTell};
+pub use listener::proxies::{Proxies, ProxyHeader};
 pub use listener::tls::{Tls, TlsError};
 pub use options::Limits;
 pub use route::LinkStatus;
 pub use shared::Origins;
-pub use start::{EdgeOptions, Site};
+pub use start::{EdgeContext, EdgeOptions};
 
 use limits::overload::Work;
 use listener::Listener;
@@ -113,7 +113,7 @@ impl Edge {
     ///
     /// # Errors
     /// Fails if the listener's address cannot be read. No task has been started in that case.
-    pub fn start(context: Site, options: EdgeOptions) -> io::Result<Self> {
+    pub fn start(context: EdgeContext, options: EdgeOptions) -> io::Result<Self> {
         let local_addr = context.listener.local_addr()?;
         let (shared, listener) = start::start(context, options);
         Ok(Self { shared, listener, local_addr })
@@ -154,14 +154,14 @@ impl Edge {
 
     /// Replaces the trusted issuers and keys. Sessions whose key or issuer is no longer trusted are
     /// closed with 4001.
-    pub fn believe(&self, verifier: Arc<::auth::Verifier>) {
+    pub fn set_verifier(&self, verifier: Arc<::auth::Verifier>) {
         self.shared.auth.issuers.replace(verifier);
     }
 
     /// Applies the rate limits of the given tenants. Tenant placement is updated separately, on the
     /// `World`.
-    pub fn take_tenants(&self, world: &World) {
-        self.shared.admission.rates.take_tenants(world);
+    pub fn set_tenant_limits(&self, world: &World) {
+        self.shared.admission.rates.set_tenant_limits(world);
     }
 
     /// Replaces the TLS configuration for new handshakes. Open connections are unaffected. Has no

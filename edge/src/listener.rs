@@ -29,7 +29,7 @@ use crate::admission::counted_stream::CountedStream;
 use crate::env::Env;
 use crate::extract::authenticate::FromLoopback;
 use deadlines::{DeadlineIo, Deadlines};
-use proxies::{Proxies, ProxiesTell};
+use proxies::{Proxies, ProxyHeader};
 use service::RequestService;
 use tls::{HttpVersion, Tls, TlsTerminator};
 
@@ -114,7 +114,7 @@ struct Accepted {
     stream: net::Stream,
     from: IpAddr,
     /// The forwarding method of the peer, if it is a trusted proxy.
-    proxy: Option<ProxiesTell>,
+    proxy: Option<ProxyHeader>,
     check: AddressCheck,
 }
 
@@ -140,8 +140,8 @@ impl AddressCheck {
             }
             Err(LimitExceeded) => {
                 count_rejected("stranger");
-                let forwarded = Self { permit, unauthenticated: None, is_rejected: true };
-                listener.admission.addresses.may_respond().then_some(forwarded)
+                let rejected = Self { permit, unauthenticated: None, is_rejected: true };
+                listener.admission.addresses.may_respond().then_some(rejected)
             }
         }
     }
@@ -155,7 +155,7 @@ async fn serve(
     accepted: Accepted,
 ) {
     let local = (accepted.proxy.is_none() && accepted.from.is_loopback()).then_some(FromLoopback);
-    let forwarded_by = (accepted.proxy == Some(ProxiesTell::ForwardedFor))
+    let forwarded_by = (accepted.proxy == Some(ProxyHeader::ForwardedFor))
         .then(|| (accepted.from, listener.proxies.clone()));
     let negotiated = tokio::select! {
         negotiated = Box::pin(negotiate(&listener, accepted)) => negotiated,
@@ -210,7 +210,7 @@ async fn negotiate(
 ) -> Option<(CountedStream, HttpVersion, AddressCheck)> {
     let Accepted { mut stream, proxy, mut check, .. } = accepted;
     let timeout = listener.env.limits.http_head;
-    if proxy == Some(ProxiesTell::ProxyV2) {
+    if proxy == Some(ProxyHeader::ProxyV2) {
         let forwarded = tokio::time::timeout(timeout, proxies::read_header(&mut stream)).await;
         let Ok(Ok(forwarded)) = forwarded else {
             count_rejected("proxy");
@@ -221,7 +221,7 @@ async fn negotiate(
         }
     }
     let (stream, http) = match &listener.tls {
-        Some(handshakes) => handshakes.accept(stream, timeout).await?,
+        Some(tls) => tls.accept(stream, timeout).await?,
         None => (stream, HttpVersion::Http1),
     };
     Some((CountedStream::new(stream, check.permit.take()), http, check))

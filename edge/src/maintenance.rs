@@ -9,16 +9,16 @@ use tasks::clock::unix_ms;
 use tokio::time::Instant;
 
 use crate::admission::shedding::monitor::LoadMonitor;
-use crate::client::registry::SHARDS;
+use crate::client::registry::STRIPES;
 use crate::shared::Shared;
 
 /// The registry stripes handled per tick. A full pass takes one second.
-const SHARDS_PER_TICK: usize = 4;
+const STRIPES_PER_TICK: usize = 4;
 
 /// The eviction interval for long-lived state.
 const EVICTION_INTERVAL: Duration = Duration::from_secs(60);
 
-const TICK: Duration = Duration::from_millis(1_000 / (SHARDS / SHARDS_PER_TICK) as u64);
+const TICK: Duration = Duration::from_millis(1_000 / (STRIPES / STRIPES_PER_TICK) as u64);
 
 /// Runs until the edge stops.
 pub(crate) async fn run(shared: Arc<Shared>) {
@@ -35,10 +35,10 @@ pub(crate) async fn run(shared: Arc<Shared>) {
     let mut evicted_at = Instant::now();
     let mut load_monitor = LoadMonitor::new(&shared.admission);
     loop {
-        for first in (0..SHARDS).step_by(SHARDS_PER_TICK) {
+        for first in (0..STRIPES).step_by(STRIPES_PER_TICK) {
             let due = every.tick().await;
             load_monitor.measure(&shared.admission, due).await;
-            (first..first + SHARDS_PER_TICK).for_each(|at| tick_sessions(&shared, at));
+            (first..first + STRIPES_PER_TICK).for_each(|at| tick_sessions(&shared, at));
         }
         shared.route.tick(shared.env.limits.linger);
         shared.presences.tick();

@@ -34,7 +34,7 @@ pub(crate) struct Outbox {
 
 #[derive(Default)]
 struct State {
-    answers: VecDeque<Encoded>,
+    responses: VecDeque<Encoded>,
     /// Whether a ping is due.
     ping: bool,
     events: Lanes,
@@ -140,10 +140,10 @@ impl Outbox {
     }
 
     /// Queues a response to a client frame.
-    pub(crate) fn answer(&self, frame: Encoded) {
+    pub(crate) fn respond(&self, frame: Encoded) {
         let mut state = self.lock();
         if !state.closed {
-            state.answers.push_back(frame);
+            state.responses.push_back(frame);
             drop(state);
             self.pump.wake();
         }
@@ -257,8 +257,8 @@ impl Outbox {
     }
 
     /// Returns the number of queued responses.
-    pub(crate) fn answers(&self) -> usize {
-        self.lock().answers.len()
+    pub(crate) fn responses(&self) -> usize {
+        self.lock().responses.len()
     }
 
     /// Returns the pending close request, if any.
@@ -294,8 +294,8 @@ impl State {
         if std::mem::take(&mut self.ping) {
             return Some(Outgoing::Ping);
         }
-        if let Some(answer) = self.answers.pop_front() {
-            return Some(Outgoing::Frame(answer));
+        if let Some(response) = self.responses.pop_front() {
+            return Some(Outgoing::Frame(response));
         }
         let event = if self.settling.holds() { None } else { self.events.pop() };
         self.has_begun |= event.is_some();
@@ -307,13 +307,13 @@ impl State {
             return Some(1);
         }
         let event = || if self.settling.holds() { None } else { self.events.peek_len() };
-        self.answers.front().map(Encoded::len).or_else(event)
+        self.responses.front().map(Encoded::len).or_else(event)
     }
 
     /// Frees empty queues, so that an idle session holds no memory.
     fn shrink(&mut self) {
-        if self.answers.is_empty() {
-            self.answers = VecDeque::new();
+        if self.responses.is_empty() {
+            self.responses = VecDeque::new();
         }
         self.events.shrink();
     }
@@ -382,7 +382,7 @@ mod tests {
         let outbox = Outbox::new(Account::alone(usize::MAX));
         outbox.settle(|settling| *settling = Settling::begin());
         outbox.push(event(1, 1, 3), BOUND);
-        outbox.answer(Encoded::of(b'a', 6));
+        outbox.respond(Encoded::of(b'a', 6));
         outbox.ping();
         assert_eq!(take(&outbox, 100), [b'p', b'a']);
         assert!(take(&outbox, 100).is_empty());

@@ -125,7 +125,7 @@ impl Presences {
     }
 
     /// Applies the privacy settings of a session's user, to how they are seen and to what they see.
-    pub(crate) fn allow(&self, session: &Session) {
+    pub(crate) fn apply_privacy(&self, session: &Session) {
         let Some(privacy_settings) = session.privacy_settings() else { return };
         let (now_ms, user) = (self.now_ms(), user_key(&session.actor));
         let mut state = self.lock();

@@ -181,6 +181,6 @@ impl Observer for Sessions {
     }
 
     fn settings_read(&self, session: &Session) {
-        self.presences.allow(session);
+        self.presences.apply_privacy(session);
     }
 }

@@ -29,7 +29,7 @@ use crate::shared::{Origins, Shared};
 use crate::{api, maintenance, transport};
 
 /// The node-level resources that [`crate::Edge::start`] needs.
-pub struct Site {
+pub struct EdgeContext {
     /// The ID of this edge.
     pub node: NodeId,
     /// The regions, zones and tenants.
@@ -68,8 +68,8 @@ pub struct EdgeOptions {
 }
 
 /// The order of the spawns is part of every seed that the simulator has recorded.
-pub(crate) fn start(context: Site, options: EdgeOptions) -> (Arc<Shared>, Arc<Listener>) {
-    let Site { node, world, mesh, listener: socket, edges } = context;
+pub(crate) fn start(context: EdgeContext, options: EdgeOptions) -> (Arc<Shared>, Arc<Listener>) {
+    let EdgeContext { node, world, mesh, listener: socket, edges } = context;
     let EdgeOptions {
         tls,
         proxies,

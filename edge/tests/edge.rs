@@ -22,6 +22,8 @@ mod harness;
 mod http;
 #[path = "edge/http2.rs"]
 mod http2;
+#[path = "edge/http_transport.rs"]
+mod http_transport;
 #[path = "edge/links.rs"]
 mod links;
 #[path = "edge/newer.rs"]
@@ -30,8 +32,7 @@ mod newer;
 mod overload;
 #[path = "edge/owner.rs"]
 mod owner;
-#[path = "edge/plain.rs"]
-mod plain;
+
 #[path = "edge/presence.rs"]
 mod presence;
 #[path = "edge/proxies.rs"]

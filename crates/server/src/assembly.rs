@@ -12,7 +12,7 @@ use admin::console::Action;
 use anyhow::{Context as _, bail};
 use control_api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus, ShardStatus};
 use core_region::{Core, CoreOptions, FailoverError, FailoverReport, InboxNotifier};
-use edge::{Edge, EdgeOptions, EdgeUrls, Site};
+use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls};
 use mesh::{Mesh, MeshOptions};
 use serde_json::{Value, json};
 use service::Worker;
@@ -120,8 +120,8 @@ impl Node {
                 let listener =
                     net.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
                 let (node, edges) = (id.clone(), edges(&mesh));
-                let site = Site { node, world, mesh: mesh.clone(), listener, edges };
-                (Part::Edge(Edge::start(site, options)?), None)
+                let context = EdgeContext { node, world, mesh: mesh.clone(), listener, edges };
+                (Part::Edge(Edge::start(context, options)?), None)
             }
         };
         Ok(Self { id, mesh, part, services })

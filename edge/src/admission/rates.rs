@@ -145,13 +145,13 @@ impl RateLimits {
     pub(crate) fn new(world: &World) -> Self {
         let (tenants, regional) = (RwLock::default(), RegionalRates::default());
         let rates = Self { tenants, regional, is_shedding: AtomicBool::new(false) };
-        rates.take_tenants(world);
+        rates.set_tenant_limits(world);
         rates
     }
 
     /// Applies the tenants' current limits. The buckets of a tenant are reset if its limits have
     /// changed.
-    pub(crate) fn take_tenants(&self, world: &World) {
+    pub(crate) fn set_tenant_limits(&self, world: &World) {
         let mut known = self.tenants.write().unwrap_or_else(PoisonError::into_inner);
         let buckets = world.tenants.iter().map(|tenant| {
             let kept = known.get(&tenant.id).filter(|kept| kept.people.limits == tenant.limits);

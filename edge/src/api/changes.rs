@@ -12,7 +12,7 @@ use wire::limits;
 
 use super::messages::PAGE_BYTES;
 use super::page;
-use crate::extract::{self, PathParam, UserWithParams};
+use crate::extract::{self, PathParam, UserQuery};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -30,7 +30,7 @@ pub(crate) struct ChangesParams {
 
 pub(crate) async fn changes(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: ChangesParams { after_ver, limit, at_least_ver } }: UserWithParams<ChangesParams>,
+    UserQuery(user, ChangesParams { after_ver, limit, at_least_ver }): UserQuery<ChangesParams>,
     path: PathParam,
 ) -> Result<Response, Refused> {
     let id = path.conversation(&shared, &user)?;

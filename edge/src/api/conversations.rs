@@ -15,7 +15,7 @@ use wire::version::{self, Feature};
 use wire::{ConversationId, ConversationKind, ErrorCode, RegionId, UserId};
 
 use crate::admission::rates::RequestKind;
-use crate::extract::{Json, PathParam, User, UserWithParams, user_id, user_ids};
+use crate::extract::{Json, PathParam, User, UserQuery, user_id, user_ids};
 use crate::known_users;
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -173,7 +173,7 @@ pub(crate) struct MembersPage {
 /// `GET /v1/groups/{id}`
 pub(crate) async fn view(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: MembersPage { members_after } }: UserWithParams<MembersPage>,
+    UserQuery(user, MembersPage { members_after }): UserQuery<MembersPage>,
     path: PathParam,
 ) -> Result<JsonResponse<GroupPayload>, Refused> {
     let id = path.conversation(&shared, &user)?;

@@ -14,7 +14,7 @@ use wire::command::{Answer, Glimpse, InboxLine, InboxPlace, LastMessage, Query};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
 use wire::{ConversationId, ErrorCode};
 
-use crate::extract::{self, UserWithParams};
+use crate::extract::{self, UserQuery};
 use crate::known_users;
 use crate::problem::Refused;
 use crate::problem::internal;
@@ -29,7 +29,7 @@ pub(crate) struct PageParams {
 
 pub(crate) async fn inbox(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: PageParams { limit, cursor } }: UserWithParams<PageParams>,
+    UserQuery(user, PageParams { limit, cursor }): UserQuery<PageParams>,
 ) -> Result<JsonResponse<InboxResponse>, Refused> {
     shared.admission.shedding.admit(Work::Reads)?;
     let cursor = cursor.map(|text| text.parse()).transpose()?;

@@ -16,7 +16,7 @@ use wire::{ClientMsgId, ConversationId, MessageId, limits};
 use super::page;
 use crate::admission::rates::RequestKind;
 use crate::attachments;
-use crate::extract::{self, Json, PathParam, PathParams, User, UserWithParams, conversation};
+use crate::extract::{self, Json, PathParam, PathParams, User, UserQuery, conversation};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -38,7 +38,7 @@ pub(crate) struct PageParams {
 /// `GET /v1/conversations/{id}/messages`
 pub(crate) async fn history(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: page }: UserWithParams<PageParams>,
+    UserQuery(user, page): UserQuery<PageParams>,
     path: PathParam,
 ) -> Result<Response, Refused> {
     let id = path.conversation(&shared, &user)?;
@@ -50,7 +50,7 @@ pub(crate) async fn history(
 /// `GET /v1/conversations/{id}/threads/{seq}/messages`
 pub(crate) async fn thread(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: page }: UserWithParams<PageParams>,
+    UserQuery(user, page): UserQuery<PageParams>,
     PathParams([id, seq]): PathParams<2>,
 ) -> Result<Response, Refused> {
     let (id, root) = (conversation(&shared, &user, &id)?, extract::seq(&seq)?);
@@ -142,9 +142,7 @@ pub(crate) async fn edit(
 /// `DELETE /v1/conversations/{id}/messages/{seq}`
 pub(crate) async fn delete(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
-        IdempotencyParams,
-    >,
+    UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
     PathParams([id, seq]): PathParams<2>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     amend(&shared, user, (&id, &seq), name(client_msg_id)?, Amendment::Delete).await
@@ -153,9 +151,7 @@ pub(crate) async fn delete(
 /// `PUT /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
 pub(crate) async fn react(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
-        IdempotencyParams,
-    >,
+    UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: true };
@@ -165,9 +161,7 @@ pub(crate) async fn react(
 /// `DELETE /v1/conversations/{id}/messages/{seq}/reactions/{emoji}`
 pub(crate) async fn unreact(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: IdempotencyParams { client_msg_id } }: UserWithParams<
-        IdempotencyParams,
-    >,
+    UserQuery(user, IdempotencyParams { client_msg_id }): UserQuery<IdempotencyParams>,
     PathParams([id, seq, emoji]): PathParams<3>,
 ) -> Result<JsonResponse<AckPayload>, Refused> {
     let reaction = Amendment::React { emoji: emoji.into(), active: false };

@@ -20,7 +20,7 @@ use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_FOUND, USERS_PER_REQUEST};
 use wire::person::folded;
 use wire::{ConversationId, ErrorCode, UserId};
 
-use crate::extract::{Json, PathParam, PathParams, User, UserWithParams, user_id};
+use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -105,7 +105,7 @@ pub(crate) struct UsersParams {
 /// `GET /v1/users?ids=` and `GET /v1/users?query=`
 pub(crate) async fn users(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user: User { actor, .. }, parameters: UsersParams { ids, query } }: UserWithParams<UsersParams>,
+    UserQuery(User { actor, .. }, UsersParams { ids, query }): UserQuery<UsersParams>,
 ) -> Result<JsonResponse<UsersResponse>, Refused> {
     let ids = match (ids, query) {
         (Some(ids), None) => ids.split(',').map(user_id).collect::<Result<Vec<UserId>, _>>()?,

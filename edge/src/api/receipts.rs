@@ -11,7 +11,7 @@ use wire::command::{Answer, Query};
 use wire::receipt::MemberReceipts;
 
 use super::people;
-use crate::extract::{PathParam, UserWithParams};
+use crate::extract::{PathParam, UserQuery};
 use crate::problem::Refused;
 use crate::problem::internal;
 use crate::shared::Shared;
@@ -24,7 +24,7 @@ pub(crate) struct ReceiptsParams {
 
 pub(crate) async fn receipts(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: ReceiptsParams { seq } }: UserWithParams<ReceiptsParams>,
+    UserQuery(user, ReceiptsParams { seq }): UserQuery<ReceiptsParams>,
     path: PathParam,
 ) -> Result<JsonResponse<ReceiptsResponse>, Refused> {
     shared.admission.shedding.admit(Work::Reads)?;

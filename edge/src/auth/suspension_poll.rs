@@ -101,7 +101,7 @@ async fn poll(
 /// separate check.
 pub(super) fn end_if_suspended(suspended: &TenantSuspensions, session: &Session) {
     if let Err(refusal) = suspended.check(&session.actor.user, unix_ms()) {
-        session.outbox.answer(frame::error(Echo::default(), refusal));
+        session.outbox.respond(frame::error(Echo::default(), refusal));
         session.outbox.close(SUSPENDED);
     }
 }

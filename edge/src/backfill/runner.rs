@@ -293,7 +293,7 @@ impl Runner {
         &mut self,
         conversation: ConversationId,
         delivery: Delivery,
-        moves: bool,
+        advances: bool,
     ) -> bool {
         let bound = Bound::new(&self.backfills.env.limits);
         let deadline = self.slow_since.map(|since| since + self.backfills.env.limits.behind);
@@ -312,17 +312,17 @@ impl Runner {
         }
         let event = self.backfills.dispatcher.encoder.encode(delivery);
         let Some(job) = self.jobs.get_mut(&conversation) else { return false };
-        if moves && event.ver() <= job.have().ver {
+        if advances && event.ver() <= job.have().ver {
             return true;
         }
         // The wait above found space for an event of any size, so bypass the bound.
         let mut effects = Effects::new(Bound { events: usize::MAX, bytes: usize::MAX });
-        if !(moves && job.progress.has_message(event.seqs())) {
+        if !(advances && job.progress.has_message(event.seqs())) {
             let pushed = event.send(&self.session, &mut effects);
             debug_assert_eq!(pushed, Pushed::Queued);
         }
         let is_removed = event.removes(&self.session.actor.user);
-        if moves {
+        if advances {
             let seq = event.seqs().map_or(job.have().seq, |seqs| seqs.after);
             job.progress.brought(Place { ver: event.ver(), seq }, event.epoch());
         }
@@ -359,7 +359,7 @@ impl Runner {
                 let head_seq = head.seq.max(job.live_until.seq);
                 for number in job.syncs {
                     if let Some(sync) = self.syncs.get_mut(&number) {
-                        sync.brought(conversation, head_seq, head.ver);
+                        sync.caught_up(conversation, head_seq, head.ver);
                     }
                     self.finish_sync(number);
                 }

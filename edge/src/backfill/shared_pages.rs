@@ -47,14 +47,14 @@ pub(super) async fn fetch(
         match sender {
             // Fetch in a separate task, so that a slow session cannot delay the others.
             Some(sender) => {
-                let run_flight = run_flight(
+                let flight = run_flight(
                     backfills.clone(),
                     tenant.clone(),
                     (key.clone(), number),
                     gap,
                     sender,
                 );
-                backfills.env.tasks.spawn_until_stop("page", run_flight);
+                backfills.env.tasks.spawn_until_stop("page", flight);
             }
             None => count("shared"),
         }

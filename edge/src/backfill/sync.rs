@@ -23,7 +23,7 @@ impl Sync {
     }
 
     /// Records that the client is caught up in a conversation.
-    pub(super) fn brought(&mut self, conversation: ConversationId, head_seq: u64, ver: u64) {
+    pub(super) fn caught_up(&mut self, conversation: ConversationId, head_seq: u64, ver: u64) {
         self.done.heads.insert(conversation, head_seq);
         self.done.vers.insert(conversation, ver);
         self.left -= 1;
@@ -31,7 +31,7 @@ impl Sync {
 
     pub(super) fn done(self) -> Queued {
         let echo = Echo { re: self.re, ..Echo::default() };
-        let frame = frame::answer("sync.done", echo, self.done);
+        let frame = frame::response("sync.done", echo, self.done);
         Queued { conversation: None, seq: 0, frame }
     }
 }

@@ -7,42 +7,42 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::Session;
 
 /// The number of independently locked stripes.
-pub(crate) const SHARDS: usize = 32;
+pub(crate) const STRIPES: usize = 32;
 
 #[derive(Default)]
 pub(crate) struct Registry {
-    shards: [Mutex<HashMap<u64, Arc<Session>>>; SHARDS],
+    stripes: [Mutex<HashMap<u64, Arc<Session>>>; STRIPES],
     count: AtomicUsize,
 }
 
 impl Registry {
-    fn shard(&self, at: usize) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
-        self.shards[at % SHARDS].lock().unwrap_or_else(PoisonError::into_inner)
+    fn stripe(&self, at: usize) -> std::sync::MutexGuard<'_, HashMap<u64, Arc<Session>>> {
+        self.stripes[at % STRIPES].lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(crate) fn insert(&self, session: &Arc<Session>) {
-        self.shard(session.number as usize).insert(session.number, session.clone());
+        self.stripe(session.number as usize).insert(session.number, session.clone());
         self.count.fetch_add(1, Ordering::Relaxed);
     }
 
     pub(crate) fn remove(&self, session: &Session) {
-        if self.shard(session.number as usize).remove(&session.number).is_some() {
+        if self.stripe(session.number as usize).remove(&session.number).is_some() {
             self.count.fetch_sub(1, Ordering::Relaxed);
         }
     }
 
     /// Returns the sessions of stripe `turn % STRIPES`.
-    pub(crate) fn shard_sessions(&self, turn: usize) -> Vec<Arc<Session>> {
-        self.shard(turn).values().cloned().collect()
+    pub(crate) fn stripe_sessions(&self, turn: usize) -> Vec<Arc<Session>> {
+        self.stripe(turn).values().cloned().collect()
     }
 
     /// Calls `visit` on each session of one stripe, holding that stripe's lock.
     pub(crate) fn for_each_in(&self, at: usize, visit: impl FnMut(&Arc<Session>)) {
-        self.shard(at).values().for_each(visit);
+        self.stripe(at).values().for_each(visit);
     }
 
     pub(crate) fn find(&self, number: u64) -> Option<Arc<Session>> {
-        self.shard(number as usize).get(&number).cloned()
+        self.stripe(number as usize).get(&number).cloned()
     }
 
     pub(crate) fn len(&self) -> usize {
@@ -51,6 +51,6 @@ impl Registry {
 
     /// Returns a snapshot of all sessions.
     pub(crate) fn all(&self) -> Vec<Arc<Session>> {
-        (0..SHARDS).flat_map(|at| self.shard(at).values().cloned().collect::<Vec<_>>()).collect()
+        (0..STRIPES).flat_map(|at| self.stripe(at).values().cloned().collect::<Vec<_>>()).collect()
     }
 }

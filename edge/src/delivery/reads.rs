@@ -16,7 +16,7 @@ use crate::route::replicas::shown_ver;
 use crate::route::unavailable;
 
 /// Timeout for a replica read, after which the home is queried.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Maximum number of attempts when the home returns stale data. An idle owner reads its fence once
 /// a second.
@@ -104,7 +104,9 @@ impl Dispatcher {
         let replica = self.route.replica_of(&conversation).filter(|_| at_least_ver <= as_of.ver)?;
         let (reader, query) = (reader.clone(), query.clone());
         let read = ToReplica::Read { rid: 1, reader, conversation, query, as_of };
-        tokio::time::timeout(ANSWER_TIMEOUT, self.route.query_replica(&replica, read)).await.ok()?
+        tokio::time::timeout(RESPONSE_TIMEOUT, self.route.query_replica(&replica, read))
+            .await
+            .ok()?
     }
 }
 

@@ -26,7 +26,7 @@ impl Dispatcher {
         self.route.env.tasks.spawn_until_stop("settings", async move {
             while !session.outbox.is_closed() {
                 if let Some(private) = dispatcher.query_settings(&session).await {
-                    session.allow(PrivacySettings {
+                    session.set_privacy_settings(PrivacySettings {
                         read_receipts: private.settings.read_receipts,
                         privacy: Arc::new(people::privacy(&private)),
                     });

@@ -21,12 +21,12 @@ pub struct Proxies {
     /// The networks of the proxies. If empty, no peer is trusted.
     pub networks: Vec<IpNet>,
     /// The header that carries the client's address.
-    pub tell: ProxiesTell,
+    pub header: ProxyHeader,
 }
 
 /// The header in which proxies forward the client's address.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ProxiesTell {
+pub enum ProxyHeader {
     /// A PROXY protocol version 2 header at the start of the connection. Connections without one
     /// are closed.
     #[default]
@@ -43,8 +43,8 @@ impl Proxies {
     }
 
     /// Returns how a peer forwards client addresses, or `None` if it is not a trusted proxy.
-    pub(super) fn header_of(&self, peer: IpAddr) -> Option<ProxiesTell> {
-        self.has(peer).then_some(self.tell)
+    pub(super) fn header_of(&self, peer: IpAddr) -> Option<ProxyHeader> {
+        self.has(peer).then_some(self.header)
     }
 
     /// Returns the last address in the chain that is not a trusted proxy; earlier entries can be
@@ -107,7 +107,7 @@ mod tests {
 
     fn proxies() -> Proxies {
         let networks = ["10.0.0.0/8", "fd00::/8"].map(|network| network.parse().unwrap()).to_vec();
-        Proxies { networks, tell: ProxiesTell::ForwardedFor }
+        Proxies { networks, header: ProxyHeader::ForwardedFor }
     }
 
     fn read(mut bytes: &[u8]) -> (io::Result<Option<IpAddr>>, usize) {

@@ -104,12 +104,12 @@ mod tests {
             let mut out = vec![b'x'; HEADROOM_BYTES + len];
             let start = write_header(&mut out);
             assert_eq!(HEADROOM_BYTES - start, header, "{len}");
-            let said = match out[start + 1] {
+            let encoded_len = match out[start + 1] {
                 126 => u64::from(u16::from_be_bytes([out[8], out[9]])),
                 127 => u64::from_be_bytes(out[2..10].try_into().unwrap()),
                 byte => u64::from(byte),
             };
-            assert_eq!(said, len as u64);
+            assert_eq!(encoded_len, len as u64);
             assert_eq!(header_len(&out[start..]), header);
         }
     }

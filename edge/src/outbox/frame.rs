@@ -17,7 +17,7 @@ pub(crate) struct Echo {
 }
 
 /// Builds the response to a client frame.
-pub(crate) fn answer<P: Serialize>(kind: &str, echo: Echo, payload: P) -> Encoded {
+pub(crate) fn response<P: Serialize>(kind: &str, echo: Echo, payload: P) -> Encoded {
     let Echo { re, conversation_id, client_msg_id } = echo;
     Encoded::new(&Envelope {
         id: Some(next_id()),
@@ -35,13 +35,13 @@ pub(crate) fn notice<P: Serialize>(
     conversation_id: Option<String>,
     payload: P,
 ) -> Encoded {
-    answer(kind, Echo { conversation_id, ..Echo::default() }, payload)
+    response(kind, Echo { conversation_id, ..Echo::default() }, payload)
 }
 
 /// Builds an `error` frame.
 pub(crate) fn error(echo: Echo, refusal: Refusal) -> Encoded {
     let Refusal { code, message, retry_after_ms } = refusal;
-    answer("error", echo, ErrorPayload { code, message, retry_after_ms })
+    response("error", echo, ErrorPayload { code, message, retry_after_ms })
 }
 
 /// Generates the ID of a frame that is not a change. IDs are random because a counter would be

@@ -103,11 +103,11 @@ impl Account {
         if before == now {
             return;
         }
-        let places = |load: Load| load.events * size_of::<Queued>();
-        let all = |load: Load| load.bytes + places(load);
+        let overhead = |load: Load| load.events * size_of::<Queued>();
+        let all = |load: Load| load.bytes + overhead(load);
         // Wrapping addition also subtracts. The counters cannot underflow, because every amount was
         // added before.
-        self.memory.used.fetch_add(places(now).wrapping_sub(places(before)), Ordering::Relaxed);
+        self.memory.used.fetch_add(overhead(now).wrapping_sub(overhead(before)), Ordering::Relaxed);
         self.user().fetch_add(all(now).wrapping_sub(all(before)), Ordering::Relaxed);
     }
 

@@ -22,7 +22,7 @@ const BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_
 /// Produces the frames for a hub and consumes its updates.
 pub(super) trait HubClient: Send + Sync + 'static {
     /// Reports whether the region currently has a hub.
-    fn on_hub_lookup(&self, _is_there: bool) {}
+    fn on_hub_lookup(&self, _has_hub: bool) {}
 
     /// Starts a new stream, on which the hub has no state yet.
     fn begin_stream(&self);

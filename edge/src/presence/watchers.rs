@@ -247,7 +247,7 @@ impl Watcher {
         };
         // Replies must not be dropped: the client gets one for each user that it requested.
         if is_reply_due {
-            self.session.outbox.answer(encoded);
+            self.session.outbox.respond(encoded);
         } else {
             let queued = Queued { conversation: None, seq: 0, frame: encoded };
             self.session.outbox.push_to(Lane::Presence, queued, bound);

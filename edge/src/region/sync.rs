@@ -28,7 +28,7 @@ pub(crate) async fn run(region: Arc<Region>) {
         let is_alone = join_all(beats).await.into_iter().all(|live_edges| live_edges < 2);
         region.admission.rates.regional.set_alone(is_alone);
         region.publish_changes().await;
-        let refreshed = region.sessions.shard_sessions(round);
+        let refreshed = region.sessions.stripe_sessions(round);
         let refreshed = refreshed.iter().filter(|session| session.outbox.closing().is_none());
         let refreshed = region.by_zone(refreshed.map(|session| region.entry_of(session)).collect());
         let mut taken = region.taken_by_zone(region.admission.rates.regional.taken());

@@ -22,7 +22,7 @@ use crate::client::RESUMED_ELSEWHERE;
 /// The tolerated clock difference between edges.
 const CLOCK_SKEW_MS: u64 = 60_000;
 /// How long a resuming client waits for its previous edge.
-const ANSWER_TIMEOUT: Duration = Duration::from_secs(2);
+const RESPONSE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the request to a live but unresponsive edge is retried. By then that edge has closed
 /// the session for missed heartbeats.
 const RETRY_PERIOD: Duration = Duration::from_secs(60);
@@ -119,7 +119,7 @@ pub(crate) async fn end_session(
     if ticket.edge == sessions.env.node {
         return Some(end_here(sessions, ticket));
     }
-    let response = tokio::time::timeout(ANSWER_TIMEOUT, request_end(sessions, ticket)).await;
+    let response = tokio::time::timeout(RESPONSE_TIMEOUT, request_end(sessions, ticket)).await;
     if let Ok(Some(redeemed)) = response {
         return Some(redeemed);
     }

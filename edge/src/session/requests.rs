@@ -50,7 +50,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         && let Err(refusal) = sessions.admission.rates.take(&session.actor, RequestKind::Frame)
     {
         let echo = Echo { re: id, ..Echo::default() };
-        session.outbox.answer(frame::error(echo, refusal));
+        session.outbox.respond(frame::error(echo, refusal));
         return Handled::Request;
     }
     match body {
@@ -77,7 +77,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         RequestBody::SetPresence(choice) => sessions.presences.set(session, choice.into()),
         RequestBody::WatchPresence(users) => {
             if let Err(refusal) = watch_presence(sessions, session, users) {
-                session.outbox.answer(frame::error(Echo { re: id, ..Echo::default() }, refusal));
+                session.outbox.respond(frame::error(Echo { re: id, ..Echo::default() }, refusal));
             }
         }
         RequestBody::UnwatchPresence(users) => sessions.presences.unwatch(session, &users),
@@ -89,7 +89,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
             let why = "resume must be the first frame of a session";
             let echo = Echo { re: id, ..Echo::default() };
             let refusal = Refusal::new(ErrorCode::ResumeInvalid, why);
-            session.outbox.answer(frame::error(echo, refusal));
+            session.outbox.respond(frame::error(echo, refusal));
         }
         RequestBody::Resume { ticket, after } => {
             session.begin_requests(backfill::weight(after.len()));
@@ -106,7 +106,7 @@ pub(crate) fn handle(sessions: &Arc<Sessions>, session: &Arc<Session>, text: &st
         }
         RequestBody::Ping => {
             let echo = Echo { re: id, ..Echo::default() };
-            session.outbox.answer(frame::answer(
+            session.outbox.respond(frame::response(
                 "pong",
                 echo,
                 PongPayload { server_time_ms: unix_ms() },
@@ -127,7 +127,7 @@ fn check_signal(
     let to = session.clone();
     let reject = move |refusal| {
         let echo = Echo { re, conversation_id: Some(conversation.to_string()), ..Echo::default() };
-        to.outbox.answer(frame::error(echo, refusal));
+        to.outbox.respond(frame::error(echo, refusal));
     };
     if let Err(refusal) = sessions.env.check_conversation(&session.actor.tenant, &conversation) {
         reject(refusal);
@@ -197,8 +197,8 @@ async fn answer_renewal(
     token: String,
 ) {
     let echo = Echo { re, ..Echo::default() };
-    session.outbox.answer(match renew_token(&sessions, &session, &token).await {
-        Ok(renewed) => frame::answer("token.renewed", echo, renewed),
+    session.outbox.respond(match renew_token(&sessions, &session, &token).await {
+        Ok(renewed) => frame::response("token.renewed", echo, renewed),
         Err(refusal) => frame::error(echo, refusal),
     });
     session.end_requests(1);
@@ -254,7 +254,7 @@ fn change(
     let admitted = counted
         .and_then(|()| sessions.env.check_conversation(&session.actor.tenant, &conversation));
     if let Err(refusal) = admitted {
-        session.outbox.answer(frame::error(echo, refusal));
+        session.outbox.respond(frame::error(echo, refusal));
         return;
     }
     session.begin_request();
@@ -331,7 +331,7 @@ impl PendingAck {
             Ok(Answer::Ack(ack)) => {
                 let message_id = message_id.map(|id| id.to_string());
                 let payload = AckPayload::new(&ack, message_id, conversation.shard.durability);
-                frame::answer("message.ack", echo, payload)
+                frame::response("message.ack", echo, payload)
             }
             Ok(_) => frame::error(echo, internal()),
             Err(refusal) => frame::error(echo, refusal),
@@ -343,7 +343,7 @@ impl PendingAck {
 fn reject(session: &Session, error: RequestError) -> Handled {
     let RequestError { code, message, re, conversation_id, client_msg_id } = error;
     let echo = Echo { re, conversation_id, client_msg_id };
-    session.outbox.answer(frame::error(echo, Refusal::new(code, message)));
+    session.outbox.respond(frame::error(echo, Refusal::new(code, message)));
     // Unknown frame types and oversized bodies do not count as abuse.
     if code == ErrorCode::BadFrame { Handled::Malformed } else { Handled::Request }
 }

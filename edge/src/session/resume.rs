@@ -61,7 +61,7 @@ pub(super) async fn resume(
             sessions.presences.end_resume(&session, DevicePresence::default());
             metrics::counter!("hearth_edge_resumes_total", "outcome" => "refused").increment(1);
             let echo = Echo { re, ..Echo::default() };
-            session.outbox.answer(frame::error(echo, refusal));
+            session.outbox.respond(frame::error(echo, refusal));
             session.end_requests(backfill::weight(after.len()));
             // Give the client time to fall back to a `sync`.
             session.outbox.settle(Settling::begin_again);

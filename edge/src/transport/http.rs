@@ -159,7 +159,7 @@ impl Reader {
         for (id, leave) in left {
             match leave {
                 // The tracker drops the event if the client already has it.
-                Some((_, frame)) => reader.open.session.outbox.answer(frame),
+                Some((_, frame)) => reader.open.session.outbox.respond(frame),
                 None => drop(reader.excluded.insert(id)),
             }
         }
@@ -208,7 +208,7 @@ impl Reader {
         loop {
             let OpenSession { shared, session, .. } = &self.open;
             session.outbox.register(cx);
-            if session.outbox.closing().is_some() && session.outbox.answers() == 0 {
+            if session.outbox.closing().is_some() && session.outbox.responses() == 0 {
                 return Poll::Ready(None);
             }
             let mut taken = None;
@@ -279,11 +279,11 @@ fn on_device(claims: auth::Claims, device: Option<String>) -> Result<auth::Claim
     let device = device.map(DeviceId::new).transpose();
     let device = device.map_err(|error| Refused::bad_request(error.to_string()))?;
     match (&claims.device, device) {
-        (Some(bound), Some(asked)) if *bound != asked => {
+        (Some(bound), Some(requested)) if *bound != requested => {
             let detail = "the token is bound to another device";
             Err(Refused::new(ErrorCode::Forbidden, detail))
         }
         (Some(_), _) | (None, None) => Ok(claims),
-        (None, asked) => Ok(auth::Claims { device: asked, ..claims }),
+        (None, requested) => Ok(auth::Claims { device: requested, ..claims }),
     }
 }

@@ -2,44 +2,44 @@
 
 use serde_json::json;
 
-use crate::harness::Bench;
-use crate::socket::{Answered, Client, http, raw};
+use crate::harness::Harness;
+use crate::socket::{Client, HttpResponse, http, raw};
 
 const PAGE: &str = "https://chat.example.org";
 
-fn header<'a>(answer: &'a Answered, name: &str) -> Option<&'a str> {
+fn header<'a>(answer: &'a HttpResponse, name: &str) -> Option<&'a str> {
     let mut lines = answer.head.lines().filter_map(|line| line.split_once(": "));
     lines.find(|(found, _)| found.eq_ignore_ascii_case(name)).map(|(_, value)| value)
 }
 
-async fn request(bench: &Bench, method: &str, path: &str, headers: &str) -> Answered {
+async fn request(harness: &Harness, method: &str, path: &str, headers: &str) -> HttpResponse {
     let head = format!("{method} {path} HTTP/1.1\r\n{headers}connection: close\r\n\r\n");
-    raw(bench.edge.local_addr(), head.as_bytes()).await
+    raw(harness.edge.local_addr(), head.as_bytes()).await
 }
 
 #[tokio::test]
 async fn preflights_are_answered_on_every_path_before_any_token() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     let asks = "host: x\r\naccess-control-request-method: PATCH\r\n\
                 access-control-request-headers: authorization,content-type\r\n";
     for path in ["/v1/inbox", "/v1/groups/any", "/v1/stream", "/v1/later"] {
         let headers = format!("{asks}origin: {PAGE}\r\n");
-        let answer = request(&bench, "OPTIONS", path, &headers).await;
+        let answer = request(&harness, "OPTIONS", path, &headers).await;
         assert_eq!(answer.status, 200, "{path}");
         assert_eq!(header(&answer, "access-control-allow-origin"), Some(PAGE));
         assert!(header(&answer, "access-control-allow-methods").unwrap().contains("PATCH"));
         let allowed = header(&answer, "access-control-allow-headers").unwrap();
         assert_eq!(allowed, "authorization,content-type");
         let headers = format!("{asks}origin: https://evil.example\r\n");
-        let answer = request(&bench, "OPTIONS", path, &headers).await;
+        let answer = request(&harness, "OPTIONS", path, &headers).await;
         assert_eq!(header(&answer, "access-control-allow-origin"), None, "{path}");
     }
 }
 
 #[tokio::test]
 async fn a_page_may_read_every_status_if_its_origin_may() {
-    let bench = Bench::start().await;
-    let token = bench.token("ann");
+    let harness = Harness::start().await;
+    let token = harness.token("ann");
     for (path, authorization, status) in [
         ("/v1/inbox", format!("authorization: Bearer {token}\r\n"), 200),
         ("/v1/inbox?limit=0", format!("authorization: Bearer {token}\r\n"), 400),
@@ -48,25 +48,25 @@ async fn a_page_may_read_every_status_if_its_origin_may() {
         ("/v1/groups", String::new(), 405),
     ] {
         let own = format!("host: x\r\norigin: {PAGE}\r\n{authorization}");
-        let answer = request(&bench, "GET", path, &own).await;
+        let answer = request(&harness, "GET", path, &own).await;
         assert_eq!(
             (answer.status, header(&answer, "access-control-allow-origin")),
             (status, Some(PAGE))
         );
         assert!(header(&answer, "access-control-expose-headers").unwrap().contains("retry-after"));
         let other = format!("host: x\r\norigin: https://evil.example\r\n{authorization}");
-        let answer = request(&bench, "GET", path, &other).await;
+        let answer = request(&harness, "GET", path, &other).await;
         assert_eq!((answer.status, header(&answer, "access-control-allow-origin")), (status, None));
     }
-    let answer = request(&bench, "GET", "/v1/inbox", &format!("origin: {PAGE}\r\n")).await;
+    let answer = request(&harness, "GET", "/v1/inbox", &format!("origin: {PAGE}\r\n")).await;
     assert_eq!((answer.status, header(&answer, "access-control-allow-origin")), (400, Some(PAGE)));
 }
 
 #[tokio::test]
 async fn a_stream_is_opened_by_pages_of_the_same_origins_only() {
-    let bench = Bench::start().await;
-    let edge = bench.edge.local_addr();
-    let offer = format!("hearth.v1, hearth.token.{}", bench.token("ann"));
+    let harness = Harness::start().await;
+    let edge = harness.edge.local_addr();
+    let offer = format!("hearth.v1, hearth.token.{}", harness.token("ann"));
     let offer = ("sec-websocket-protocol", offer.as_str());
     Client::open_with(edge, &[offer, ("origin", PAGE)]).await.unwrap();
     let evil = [offer, ("origin", "https://evil.example")];
@@ -76,7 +76,7 @@ async fn a_stream_is_opened_by_pages_of_the_same_origins_only() {
 
 #[tokio::test]
 async fn a_request_names_one_host() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     for (headers, status) in [
         ("host: x\r\n", 404),
         ("host:\r\n", 404),
@@ -84,18 +84,18 @@ async fn a_request_names_one_host() {
         ("host: x\r\nhost: x\r\n", 400),
         ("host: a b\r\n", 400),
     ] {
-        let answer = request(&bench, "GET", "/nowhere", headers).await;
+        let answer = request(&harness, "GET", "/nowhere", headers).await;
         assert_eq!(answer.status, status, "{headers:?}");
     }
-    let old = raw(bench.edge.local_addr(), b"GET /nowhere HTTP/1.0\r\n\r\n").await;
+    let old = raw(harness.edge.local_addr(), b"GET /nowhere HTTP/1.0\r\n\r\n").await;
     assert_eq!(old.status, 404, "HTTP/1.0 needs none");
 }
 
 #[tokio::test]
 async fn a_head_is_a_get_without_its_body_and_a_wrong_method_names_the_right_ones() {
-    let bench = Bench::start().await;
-    let edge = bench.edge.local_addr();
-    let token = bench.token("ann");
+    let harness = Harness::start().await;
+    let edge = harness.edge.local_addr();
+    let token = harness.token("ann");
     let shown = http(edge, "GET", "/v1/inbox", Some(&token), "").await;
     let head = http(edge, "HEAD", "/v1/inbox", Some(&token), "").await;
     assert_eq!((head.status, head.text.as_str()), (200, ""));
@@ -108,10 +108,10 @@ async fn a_head_is_a_get_without_its_body_and_a_wrong_method_names_the_right_one
 
 #[tokio::test]
 async fn a_parameter_that_a_path_does_not_know_is_refused() {
-    let bench = Bench::start().await;
-    let edge = bench.edge.local_addr();
-    let token = bench.token("ann");
-    let tea = bench.group("ann", &[]);
+    let harness = Harness::start().await;
+    let edge = harness.edge.local_addr();
+    let token = harness.token("ann");
+    let tea = harness.group("ann", &[]);
     for (method, path) in [
         ("GET", "/v1/inbox?limt=5".to_owned()),
         ("GET", "/v1/inbox?limit=5&limit=5".to_owned()),
@@ -127,21 +127,21 @@ async fn a_parameter_that_a_path_does_not_know_is_refused() {
         let answer = http(edge, method, &path, Some(&token), "").await;
         assert_eq!((answer.status, &answer.body["code"]), (400, &json!("bad_request")), "{path}");
     }
-    let asked = bench.owner.homes().queries.len();
+    let asked = harness.owner.homes().queries.len();
     assert_eq!(asked, 0, "no home was asked");
 }
 
 #[tokio::test]
 async fn a_stream_wants_a_handshake_of_its_version_and_a_key() {
-    let bench = Bench::start().await;
-    let token = bench.token("ann");
+    let harness = Harness::start().await;
+    let token = harness.token("ann");
     let asks = |version: &str, key: &str| {
         format!(
             "host: x\r\nauthorization: Bearer {token}\r\nupgrade: websocket\r\n\
              connection: upgrade, close\r\nsec-websocket-version: {version}\r\nsec-websocket-key: {key}\r\n"
         )
     };
-    let edge = bench.edge.local_addr();
+    let edge = harness.edge.local_addr();
     let ask = |headers: String| async move {
         raw(edge, format!("GET /v1/stream HTTP/1.1\r\n{headers}\r\n").as_bytes()).await
     };

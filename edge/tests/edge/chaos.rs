@@ -10,7 +10,7 @@ use rand::rngs::StdRng;
 use rand::{Rng, SeedableRng};
 use wire::ConversationId;
 
-use crate::harness::{Bench, TIMEOUT};
+use crate::harness::{Harness, TIMEOUT};
 
 const STEPS: u64 = 600;
 const CLIENTS: usize = 8;
@@ -26,11 +26,11 @@ fn limits() -> Limits {
 }
 
 /// Reads one user's stream across many sessions until the last message.
-async fn follow(bench: &Bench, user: &str, tea: ConversationId, seed: u64) {
+async fn follow(harness: &Harness, user: &str, tea: ConversationId, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut last = 0;
     loop {
-        let mut client = bench.session(user).await;
+        let mut client = harness.session(user).await;
         client.sync(tea, last).await;
         let mut attempts =
             if random.random_bool(0.7) { random.random_range(1..300) } else { u32::MAX };
@@ -56,42 +56,47 @@ async fn follow(bench: &Bench, user: &str, tea: ConversationId, seed: u64) {
     }
 }
 
-async fn weather(bench: &Bench, tea: ConversationId, seed: u64) {
+async fn weather(harness: &Harness, tea: ConversationId, seed: u64) {
     let mut random = StdRng::seed_from_u64(seed);
     let mut said = 0;
     for step in 0..STEPS {
         for _ in 0..random.random_range(0..12) {
             said += 1;
-            bench.say("ann", tea, &format!("m{said}"), &"x".repeat(random.random_range(1..3_000)));
+            harness.send_message(
+                "ann",
+                tea,
+                &format!("m{said}"),
+                &"x".repeat(random.random_range(1..3_000)),
+            );
         }
         match random.random_range(0..60) {
-            0 => bench.owner.homes().end_streams(),
-            1 => bench.owner.homes().forgetful = true,
-            2..=4 => bench.owner.homes().forgetful = false,
-            5 => bench.change("ann", tea, &[&format!("guest-{step}")], &[]),
+            0 => harness.owner.homes().end_streams(),
+            1 => harness.owner.homes().forgetful = true,
+            2..=4 => harness.owner.homes().forgetful = false,
+            5 => harness.change("ann", tea, &[&format!("guest-{step}")], &[]),
             _ => {}
         }
         tokio::time::sleep(Duration::from_millis(random.random_range(0..6))).await;
     }
-    bench.owner.homes().forgetful = false;
+    harness.owner.homes().forgetful = false;
     // Something must tell of a hole at the very end.
-    bench.say("ann", tea, "last", "last");
+    harness.send_message("ann", tea, "last", "last");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn whatever_happens_every_client_sees_every_message_once_and_in_order() {
     let seed = crate::harness::now_ms();
     println!("seed {seed}");
-    let bench = Arc::new(Bench::with(limits()).await);
+    let harness = Arc::new(Harness::with(limits()).await);
     let names: Vec<String> = (0..CLIENTS / 2).map(|n| format!("user-{n}")).collect();
-    let tea = bench.group("ann", &names.iter().map(String::as_str).collect::<Vec<_>>());
+    let tea = harness.group("ann", &names.iter().map(String::as_str).collect::<Vec<_>>());
     let followers: Vec<_> = (0..CLIENTS)
         .map(|n| {
-            let (bench, name) = (bench.clone(), names[n % names.len()].clone());
-            tokio::spawn(async move { follow(&bench, &name, tea, seed + n as u64).await })
+            let (harness, name) = (harness.clone(), names[n % names.len()].clone());
+            tokio::spawn(async move { follow(&harness, &name, tea, seed + n as u64).await })
         })
         .collect();
-    weather(&bench, tea, seed).await;
+    weather(&harness, tea, seed).await;
     for follower in followers {
         tokio::time::timeout(TIMEOUT, follower)
             .await
@@ -104,11 +109,11 @@ async fn whatever_happens_every_client_sees_every_message_once_and_in_order() {
 async fn who_comes_and_goes_gets_exactly_what_was_said_while_he_was_in() {
     let seed = crate::harness::now_ms();
     println!("seed {seed}");
-    let bench = Arc::new(Bench::with(Limits { outbox_events: 8, ..Limits::default() }).await);
-    let tea = bench.group("ann", &[]);
-    let mut bob = bench.session("bob").await;
+    let harness = Arc::new(Harness::with(Limits { outbox_events: 8, ..Limits::default() }).await);
+    let tea = harness.group("ann", &[]);
+    let mut bob = harness.session("bob").await;
     let expected = Arc::new(Mutex::new(Vec::new()));
-    let (talker, wanted) = (bench.clone(), expected.clone());
+    let (talker, wanted) = (harness.clone(), expected.clone());
     let talk = tokio::spawn(async move {
         let mut random = StdRng::seed_from_u64(seed);
         let (mut said, mut is_in) = (0u64, false);
@@ -123,7 +128,12 @@ async fn who_comes_and_goes_gets_exactly_what_was_said_while_he_was_in() {
                 talker.owner.homes().end_streams();
             }
             said += 1;
-            talker.say("ann", tea, &format!("m{said}"), if step == 299 { "last" } else { "hi" });
+            talker.send_message(
+                "ann",
+                tea,
+                &format!("m{said}"),
+                if step == 299 { "last" } else { "hi" },
+            );
             if is_in {
                 wanted.lock().unwrap().push(said);
             }

@@ -7,13 +7,13 @@ use hearth_edge::Limits;
 use net::{Net, OsNet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Bench, TIMEOUT, until};
+use crate::harness::{Harness, TIMEOUT, until};
 use crate::socket::{Client, http};
 
 /// A connection that a test writes and reads by hand.
-struct Raw(net::Stream);
+struct RawConnection(net::Stream);
 
-impl Raw {
+impl RawConnection {
     async fn open(edge: SocketAddr) -> Self {
         Self(OsNet.connect(edge).await.unwrap())
     }
@@ -59,23 +59,23 @@ async fn a_client_that_takes_no_answers_is_cut_off() {
         http_pipelined: u32::MAX,
         ..Limits::default()
     };
-    let bench = Bench::with(limits).await;
-    let mut rude = Raw::open(bench.edge.local_addr()).await;
-    let requests = get("/v1/limits", &bench.token("ann")).repeat(100_000);
+    let harness = Harness::with(limits).await;
+    let mut rude = RawConnection::open(harness.edge.local_addr()).await;
+    let requests = get("/v1/limits", &harness.token("ann")).repeat(100_000);
     let sent = tokio::time::timeout(TIMEOUT, rude.0.write_all(requests.as_bytes())).await;
     assert!(sent.expect("the edge closes").is_err(), "it has read all of them");
 }
 
 #[tokio::test]
 async fn a_client_that_does_not_wait_for_answers_gets_so_many_and_a_close() {
-    let bench = Bench::start().await;
-    let mut hasty = Raw::open(bench.edge.local_addr()).await;
-    let token = bench.token("ann");
+    let harness = Harness::start().await;
+    let mut hasty = RawConnection::open(harness.edge.local_addr()).await;
+    let token = harness.token("ann");
     hasty.send(&get("/v1/limits", &token).repeat(40)).await;
     let answers = hasty.rest().await;
     assert_eq!(answers.matches("HTTP/1.1 200").count(), 32);
     assert_eq!(answers.matches("connection: close").count(), 1);
-    let mut calm = Raw::open(bench.edge.local_addr()).await;
+    let mut calm = RawConnection::open(harness.edge.local_addr()).await;
     for _ in 0..40 {
         assert_eq!(calm.get("/v1/limits", &token).await, 200);
     }
@@ -83,8 +83,8 @@ async fn a_client_that_does_not_wait_for_answers_gets_so_many_and_a_close() {
 
 #[tokio::test]
 async fn a_connection_without_a_good_token_ends_after_so_many_requests() {
-    let bench = Bench::start().await;
-    let mut stranger = Raw::open(bench.edge.local_addr()).await;
+    let harness = Harness::start().await;
+    let mut stranger = RawConnection::open(harness.edge.local_addr()).await;
     for _ in 0..31 {
         assert_eq!(stranger.get("/v1/inbox", "none").await, 401);
     }
@@ -96,16 +96,16 @@ async fn a_connection_without_a_good_token_ends_after_so_many_requests() {
 #[tokio::test]
 async fn an_address_sends_so_many_strangers_in_a_minute_and_any_number_of_users() {
     let limits = Limits { strangers_per_minute: 2, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let (edge, token) = (bench.edge.local_addr(), bench.token("ann"));
+    let harness = Harness::with(limits).await;
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     for _ in 0..5 {
-        assert_eq!(Raw::open(edge).await.get("/v1/limits", &token).await, 200);
+        assert_eq!(RawConnection::open(edge).await.get("/v1/limits", &token).await, 200);
     }
-    let ann = bench.session("ann").await;
+    let ann = harness.session("ann").await;
     for _ in 0..2 {
-        assert_eq!(Raw::open(edge).await.get("/v1/limits", "none").await, 401);
+        assert_eq!(RawConnection::open(edge).await.get("/v1/limits", "none").await, 401);
     }
-    let mut third = Raw::open(edge).await;
+    let mut third = RawConnection::open(edge).await;
     third.send(&get("/v1/limits", &token)).await;
     let told = third.rest().await;
     assert!(told.starts_with("HTTP/1.1 429") && told.contains("rate_limited"), "{told}");
@@ -116,17 +116,17 @@ async fn an_address_sends_so_many_strangers_in_a_minute_and_any_number_of_users(
 #[tokio::test]
 async fn an_address_has_so_many_connections_and_sessions() {
     let limits = Limits { connections_per_address: 2, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let edge = bench.edge.local_addr();
-    let ann = bench.session("ann").await;
-    let mut second = Raw::open(edge).await;
+    let harness = Harness::with(limits).await;
+    let edge = harness.edge.local_addr();
+    let ann = harness.session("ann").await;
+    let mut second = RawConnection::open(edge).await;
     assert_eq!(second.get("/nowhere", "none").await, 404);
-    assert_eq!(Raw::open(edge).await.rest().await, "", "the third is closed");
+    assert_eq!(RawConnection::open(edge).await.rest().await, "", "the third is closed");
     drop(ann);
-    until("the session has ended", || bench.edge.status().sessions == 0).await;
+    until("the session has ended", || harness.edge.status().sessions == 0).await;
     // The socket closes a moment after the session.
     loop {
-        let mut third = Raw::open(edge).await;
+        let mut third = RawConnection::open(edge).await;
         let _ = third.0.write_all(get("/nowhere", "none").as_bytes()).await;
         let mut answer = [0; 12];
         if third.0.read_exact(&mut answer).await.is_ok() {
@@ -139,13 +139,13 @@ async fn an_address_has_so_many_connections_and_sessions() {
 #[tokio::test]
 async fn strangers_push_out_each_other_and_no_user() {
     let limits = Limits { http_connections: 3, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let edge = bench.edge.local_addr();
-    let token = bench.token("ann");
-    let tea = bench.group("ann", &[]);
-    let (mut idle, mut busy) = (Raw::open(edge).await, Raw::open(edge).await);
+    let harness = Harness::with(limits).await;
+    let edge = harness.edge.local_addr();
+    let token = harness.token("ann");
+    let tea = harness.group("ann", &[]);
+    let (mut idle, mut busy) = (RawConnection::open(edge).await, RawConnection::open(edge).await);
     assert_eq!(idle.get("/v1/inbox", &token).await, 200);
-    bench.owner.homes().deaf = true;
+    harness.owner.homes().deaf = true;
     let body = format!(r#"{{"conversation_id":"{tea}","client_msg_id":"m1","body":"hi"}}"#);
     busy.send(&format!(
         "POST /v1/messages HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\n\
@@ -153,40 +153,40 @@ async fn strangers_push_out_each_other_and_no_user() {
         body.len()
     ))
     .await;
-    until("the home is asked", || !bench.owner.homes().commands.is_empty()).await;
+    until("the home is asked", || !harness.owner.homes().commands.is_empty()).await;
     let mut strangers = Vec::new();
     for _ in 0..10 {
-        strangers.push(Raw::open(edge).await);
+        strangers.push(RawConnection::open(edge).await);
     }
     for stranger in &mut strangers[..9] {
         assert_eq!(stranger.rest().await, "", "the oldest gives way");
     }
     assert_eq!(strangers[9].get("/nowhere", "none").await, 404);
     assert_eq!(idle.get("/v1/inbox", &token).await, 200, "a user's connection stays");
-    bench.owner.homes().deaf = false;
-    bench.owner.homes().end_streams();
+    harness.owner.homes().deaf = false;
+    harness.owner.homes().end_streams();
     assert_eq!(busy.status().await, 201);
 }
 
 #[tokio::test]
 async fn a_slow_body_gets_through_and_a_stalled_one_does_not() {
     let limits = Limits { http_read: Duration::from_secs(1), ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let token = bench.token("ann");
+    let harness = Harness::with(limits).await;
+    let token = harness.token("ann");
     let body = format!(r#"{{"name":"tea"{}}}"#, " ".repeat(10_000));
     let head = format!(
         "POST /v1/groups HTTP/1.1\r\nhost: x\r\nauthorization: Bearer {token}\r\n\
          content-length: {}\r\n\r\n",
         body.len()
     );
-    let mut slow = Raw::open(bench.edge.local_addr()).await;
+    let mut slow = RawConnection::open(harness.edge.local_addr()).await;
     slow.send(&head).await;
     for piece in body.as_bytes().chunks(body.len().div_ceil(15)) {
         tokio::time::sleep(Duration::from_millis(150)).await;
         slow.0.write_all(piece).await.unwrap();
     }
     assert_eq!(slow.status().await, 201);
-    let mut stalled = Raw::open(bench.edge.local_addr()).await;
+    let mut stalled = RawConnection::open(harness.edge.local_addr()).await;
     stalled.send(&head).await;
     stalled.send("{").await;
     assert_eq!(stalled.status().await, 400);
@@ -200,16 +200,16 @@ async fn a_dripping_head_and_an_idle_connection_end() {
         http_idle: Duration::from_secs(2),
         ..Limits::default()
     };
-    let bench = Bench::with(limits).await;
-    let edge = bench.edge.local_addr();
-    let mut drip = Raw::open(edge).await;
+    let harness = Harness::with(limits).await;
+    let edge = harness.edge.local_addr();
+    let mut drip = RawConnection::open(edge).await;
     let mut sent = 0;
     while drip.0.write_all(b"GET / HTTP/1.1\r\nx: "[sent % 18..][..1].as_ref()).await.is_ok() {
         sent += 1;
         assert!(sent < 10_000, "it drips for ever");
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let mut idle = Raw::open(edge).await;
+    let mut idle = RawConnection::open(edge).await;
     assert_eq!(idle.get("/nowhere", "none").await, 404);
     // Longer than a head may take.
     tokio::time::sleep(Duration::from_millis(800)).await;
@@ -221,10 +221,10 @@ async fn a_dripping_head_and_an_idle_connection_end() {
 #[tokio::test]
 async fn a_session_holds_no_place_of_a_connection() {
     let limits = Limits { http_connections: 1, ..Limits::default() };
-    let bench = Bench::with(limits).await;
+    let harness = Harness::with(limits).await;
     let mut sessions: Vec<Client> = Vec::new();
     for _ in 0..3 {
-        sessions.push(bench.session("ann").await);
+        sessions.push(harness.session("ann").await);
     }
-    assert_eq!(bench.edge.status().sessions, 3);
+    assert_eq!(harness.edge.status().sessions, 3);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use hearth_edge::Limits;
 use serde_json::json;
 
-use crate::harness::{Bench, until};
+use crate::harness::{Harness, until};
 
 fn seq(frame: &serde_json::Value) -> u64 {
     frame["payload"]["seq"].as_u64().unwrap()
@@ -13,13 +13,16 @@ fn seq(frame: &serde_json::Value) -> u64 {
 
 #[tokio::test]
 async fn all_members_get_all_messages_in_order_and_others_none() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut sessions =
-        vec![bench.session("ann").await, bench.session("bob").await, bench.session("bob").await];
-    let mut eve = bench.session("eve").await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut sessions = vec![
+        harness.session("ann").await,
+        harness.session("bob").await,
+        harness.session("bob").await,
+    ];
+    let mut eve = harness.session("eve").await;
     for n in 1..=50 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
     for session in &mut sessions {
         for n in 1..=50 {
@@ -32,12 +35,12 @@ async fn all_members_get_all_messages_in_order_and_others_none() {
 
 #[tokio::test]
 async fn what_members_are_told_of_a_change_does_not_grow_with_their_number() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     let names: Vec<String> = (0..900).map(|n| format!("a-member-with-a-long-name-{n}")).collect();
     let members: Vec<&str> = names.iter().map(String::as_str).collect();
-    let tea = bench.group("ann", &members);
-    let mut ann = bench.session("ann").await;
-    bench.change("ann", tea, &["bob"], &[]);
+    let tea = harness.group("ann", &members);
+    let mut ann = harness.session("ann").await;
+    harness.change("ann", tea, &["bob"], &[]);
     let updated = ann.next_of("conversation.updated").await;
     assert_eq!(updated["payload"]["member_count"], 902);
     assert!(updated.to_string().len() < 512, "{updated}");
@@ -45,11 +48,11 @@ async fn what_members_are_told_of_a_change_does_not_grow_with_their_number() {
 
 #[tokio::test]
 async fn who_is_added_joins_who_is_removed_leaves_and_the_others_are_told() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &[]);
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
-    bench.say("ann", tea, "m1", "before");
-    bench.change("ann", tea, &["bob"], &[]);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &[]);
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
+    harness.send_message("ann", tea, "m1", "before");
+    harness.change("ann", tea, &["bob"], &[]);
     let joined = bob.next_of("conversation.joined").await;
     assert_eq!((&joined["payload"]["ver"], &joined["payload"]["name"]), (&json!(3), &json!("tea")));
     assert_eq!(joined["payload"].get("members"), None);
@@ -59,15 +62,15 @@ async fn who_is_added_joins_who_is_removed_leaves_and_the_others_are_told() {
     let told = json!({"ver": 3, "epoch": 1, "by": "ann", "member_count": 2,
         "added": [{"user_id": "bob", "role": "member"}]});
     assert_eq!(updated["payload"], told);
-    bench.say("ann", tea, "m2", "welcome");
+    harness.send_message("ann", tea, "m2", "welcome");
     assert_eq!(seq(&bob.next_of("message.new").await), 2);
-    bench.change("ann", tea, &[], &["bob"]);
+    harness.change("ann", tea, &[], &["bob"]);
     let left = bob.next_of("conversation.left").await;
     assert_eq!(left["payload"], json!({"ver": 5, "epoch": 1, "by": "ann"}));
-    bench.say("ann", tea, "m3", "gone");
-    bench.change("ann", tea, &["bob"], &[]);
+    harness.send_message("ann", tea, "m3", "gone");
+    harness.change("ann", tea, &["bob"], &[]);
     assert_eq!(bob.next_of("conversation.joined").await["payload"]["ver"], 7);
-    bench.say("ann", tea, "m4", "back");
+    harness.send_message("ann", tea, "m4", "back");
     assert_eq!(
         seq(&bob.next_of("message.new").await),
         4,
@@ -77,12 +80,12 @@ async fn who_is_added_joins_who_is_removed_leaves_and_the_others_are_told() {
 
 #[tokio::test]
 async fn a_new_conversation_reaches_those_who_are_online_with_all_its_messages() {
-    let bench = Bench::start().await;
-    let mut bob = bench.session("bob").await;
+    let harness = Harness::start().await;
+    let mut bob = harness.session("bob").await;
     for n in 0..5 {
-        let tea = bench.group("ann", &["bob"]);
-        bench.say("ann", tea, "m1", "at once");
-        bench.say("ann", tea, "m2", "and again");
+        let tea = harness.group("ann", &["bob"]);
+        harness.send_message("ann", tea, "m1", "at once");
+        harness.send_message("ann", tea, "m2", "and again");
         assert_eq!(bob.next_of("conversation.joined").await["conversation_id"], json!(tea), "{n}");
         assert_eq!(seq(&bob.next_of("message.new").await), 1);
         assert_eq!(seq(&bob.next_of("message.new").await), 2);
@@ -91,15 +94,15 @@ async fn a_new_conversation_reaches_those_who_are_online_with_all_its_messages()
 
 #[tokio::test]
 async fn a_late_session_joins_a_conversation_that_others_here_are_served_beyond() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut bob = bench.session("bob").await;
-    bench.say("ann", tea, "m1", "one");
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
+    harness.send_message("ann", tea, "m1", "one");
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
-    let mut cid = bench.session("cid").await;
-    bench.change("ann", tea, &["cid"], &[]);
+    let mut cid = harness.session("cid").await;
+    harness.change("ann", tea, &["cid"], &[]);
     for n in 2..=30 {
-        bench.say("ann", tea, &format!("m{n}"), "more");
+        harness.send_message("ann", tea, &format!("m{n}"), "more");
     }
     assert_eq!(cid.next_of("conversation.joined").await["payload"]["ver"], 3);
     for n in 2..=30 {
@@ -109,12 +112,12 @@ async fn a_late_session_joins_a_conversation_that_others_here_are_served_beyond(
 
 #[tokio::test]
 async fn a_sync_brings_what_is_missing_in_order_then_the_heads() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
     for n in 1..=250 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
-    let mut bob = bench.session("bob").await;
+    let mut bob = harness.session("bob").await;
     bob.sync(tea, 20).await;
     let (seqs, done) = bob.synced().await;
     assert_eq!(seqs, (21..=250).collect::<Vec<_>>());
@@ -126,7 +129,7 @@ async fn a_sync_brings_what_is_missing_in_order_then_the_heads() {
     assert_eq!(bob.synced().await.0, Vec::<u64>::new());
     bob.sync(tea, 9_999).await;
     assert_eq!(bob.synced().await.0, Vec::<u64>::new());
-    bench.say("ann", tea, "last", "live again");
+    harness.send_message("ann", tea, "last", "live again");
     assert_eq!(seq(&bob.next_of("message.new").await), 251);
     bob.send(json!({"type": "sync", "payload": {"after": {}}})).await;
     assert_eq!(bob.next_of("sync.done").await["payload"]["heads"], json!({}));
@@ -134,21 +137,22 @@ async fn a_sync_brings_what_is_missing_in_order_then_the_heads() {
 
 #[tokio::test]
 async fn a_sync_right_after_hello_under_load_has_no_hole_and_no_double() {
-    let bench = Bench::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness =
+        Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let tea = harness.group("ann", &["bob"]);
     for round in 0..5u64 {
         let total = (round + 1) * 300;
         let from = round * 300;
         let talk = async {
             for n in from + 1..=total {
-                bench.say("ann", tea, &format!("m{n}"), "hi");
+                harness.send_message("ann", tea, &format!("m{n}"), "hi");
                 if n % 7 == 0 {
                     tokio::time::sleep(Duration::from_millis(1)).await;
                 }
             }
         };
         let listen = async {
-            let mut bob = bench.session("bob").await;
+            let mut bob = harness.session("bob").await;
             bob.sync(tea, from).await;
             for n in from + 1..=total {
                 assert_eq!(seq(&bob.next_of("message.new").await), n);
@@ -161,10 +165,10 @@ async fn a_sync_right_after_hello_under_load_has_no_hole_and_no_double() {
 
 #[tokio::test]
 async fn a_sync_of_what_one_may_not_read_is_an_error_for_that_one_alone() {
-    let bench = Bench::start().await;
-    let (tea, secret) = (bench.group("ann", &["bob"]), bench.group("ann", &[]));
-    bench.say("ann", tea, "m1", "hi");
-    let mut bob = bench.session("bob").await;
+    let harness = Harness::start().await;
+    let (tea, secret) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
+    harness.send_message("ann", tea, "m1", "hi");
+    let mut bob = harness.session("bob").await;
     let mut nowhere = tea;
     nowhere.unique = [9; 16];
     let mut far = tea;
@@ -189,14 +193,14 @@ async fn a_sync_of_what_one_may_not_read_is_an_error_for_that_one_alone() {
 #[tokio::test]
 async fn a_slow_reader_is_told_that_it_is_behind_and_misses_nothing() {
     let limits = Limits { outbox_events: 8, outbox_bytes: 200_000, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut bob = bench.session("bob").await;
+    let harness = Harness::with(limits).await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
     bob.send(json!({"type": "ping"})).await;
     bob.next_of("pong").await;
     let long = "x".repeat(16_000);
     for n in 1..=800 {
-        bench.say("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", tea, &format!("m{n}"), &long);
         if n % 50 == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
@@ -219,28 +223,28 @@ async fn a_slow_reader_is_told_that_it_is_behind_and_misses_nothing() {
         }
     }
     assert!(behind > 0);
-    bench.say("ann", tea, "last", "live again");
+    harness.send_message("ann", tea, "last", "live again");
     assert_eq!(seq(&bob.next_of("message.new").await), 801);
 }
 
 #[tokio::test]
 async fn a_change_of_members_during_a_catch_up_is_not_lost() {
     let limits = Limits { outbox_events: 4, outbox_bytes: 100_000, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut bob = bench.session("bob").await;
+    let harness = Harness::with(limits).await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
     let long = "x".repeat(16_000);
     for n in 1..=600 {
-        bench.say("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", tea, &format!("m{n}"), &long);
         if n == 500 {
-            bench.change("ann", tea, &["cid"], &[]);
+            harness.change("ann", tea, &["cid"], &[]);
         }
         if n % 50 == 0 {
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
     }
-    bench.change("ann", tea, &[], &["bob"]);
-    bench.say("ann", tea, "secret", "he must not read this");
+    harness.change("ann", tea, &[], &["bob"]);
+    harness.send_message("ann", tea, "secret", "he must not read this");
     let (mut last, mut updates) = (0, 0);
     loop {
         let frame = bob.next().await.unwrap();
@@ -264,44 +268,44 @@ async fn a_change_of_members_during_a_catch_up_is_not_lost() {
 async fn a_reader_that_does_not_read_is_let_go() {
     let limits =
         Limits { stall: Duration::from_millis(1_500), outbox_events: 8, ..Limits::default() };
-    let bench = Bench::with(limits).await;
-    let tea = bench.group("ann", &["bob"]);
-    let bob = bench.session("bob").await;
+    let harness = Harness::with(limits).await;
+    let tea = harness.group("ann", &["bob"]);
+    let bob = harness.session("bob").await;
     let long = "x".repeat(16_000);
     for n in 1..=1_000 {
-        bench.say("ann", tea, &format!("m{n}"), &long);
+        harness.send_message("ann", tea, &format!("m{n}"), &long);
     }
-    until("he is gone", || bench.edge.status().sessions == 0).await;
+    until("he is gone", || harness.edge.status().sessions == 0).await;
     drop(bob);
 }
 
 #[tokio::test]
 async fn what_nobody_here_wants_is_unwatched_after_a_while() {
-    let bench =
-        Bench::with(Limits { linger: Duration::from_millis(100), ..Limits::default() }).await;
-    let tea = bench.group("ann", &["bob"]);
-    let bob = bench.session("bob").await;
-    assert_eq!(bench.owner.homes().watchers(tea), 1);
+    let harness =
+        Harness::with(Limits { linger: Duration::from_millis(100), ..Limits::default() }).await;
+    let tea = harness.group("ann", &["bob"]);
+    let bob = harness.session("bob").await;
+    assert_eq!(harness.owner.homes().watchers(tea), 1);
     drop(bob);
-    until("it is unwatched", || bench.owner.homes().watchers(tea) == 0).await;
-    let mut bob = bench.session("bob").await;
-    bench.say("ann", tea, "m1", "hi");
+    until("it is unwatched", || harness.owner.homes().watchers(tea) == 0).await;
+    let mut bob = harness.session("bob").await;
+    harness.send_message("ann", tea, "m1", "hi");
     assert_eq!(seq(&bob.next_of("message.new").await), 1);
 }
 
 #[tokio::test]
 async fn what_a_lost_region_took_with_it_is_delivered_as_it_goes_on_elsewhere() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut bob, mut ann) = (bench.session("bob").await, bench.session("ann").await);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut bob, mut ann) = (harness.session("bob").await, harness.session("ann").await);
     for n in 1..=4 {
-        bench.say("ann", tea, &format!("m{n}"), "as it was");
+        harness.send_message("ann", tea, &format!("m{n}"), "as it was");
         assert_eq!(seq(&bob.next_of("message.new").await), n);
     }
     // The group, and the first message.
-    bench.owner.homes().lose(tea, 2);
+    harness.owner.homes().lose(tea, 2);
     for n in 1..=5 {
-        bench.say("ann", tea, &format!("n{n}"), "as it is");
+        harness.send_message("ann", tea, &format!("n{n}"), "as it is");
     }
     for session in [&mut bob, &mut ann] {
         let mut frame = session.next_of("message.new").await;
@@ -320,33 +324,34 @@ async fn what_a_lost_region_took_with_it_is_delivered_as_it_goes_on_elsewhere() 
 
 #[tokio::test]
 async fn a_backfill_leaves_no_task_behind() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
     for n in 1..=150 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
-    let mut bob = bench.session("bob").await;
+    let mut bob = harness.session("bob").await;
     for after in [0, 150, 40] {
         bob.sync(tea, after).await;
         bob.next_of("sync.done").await;
-        until("the task is gone", || bench.edge.status().backfills == 0).await;
+        until("the task is gone", || harness.edge.status().backfills == 0).await;
     }
 }
 
 #[tokio::test]
 async fn a_frame_behind_a_sync_lets_no_live_event_overtake_its_answer() {
-    let bench = Bench::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness =
+        Harness::with(Limits { settle: Duration::from_secs(10), ..Limits::default() }).await;
+    let tea = harness.group("ann", &["bob"]);
     for n in 1..=40 {
-        bench.say("ann", tea, &format!("m{n}"), "before");
+        harness.send_message("ann", tea, &format!("m{n}"), "before");
     }
-    let mut bob = bench.session("bob").await;
+    let mut bob = harness.session("bob").await;
     for n in 41..=60 {
-        bench.say("ann", tea, &format!("m{n}"), "live");
+        harness.send_message("ann", tea, &format!("m{n}"), "live");
     }
     // They wait at the edge when a later one has come back to their sender.
-    let mut ann = bench.session("ann").await;
-    ann.say(tea, "seen", "seen").await;
+    let mut ann = harness.session("ann").await;
+    ann.send_message(tea, "seen", "seen").await;
     while seq(&ann.next_of("message.new").await) < 61 {}
     let sync = json!({"id": "s", "type": "sync", "payload": {"after": {tea.to_string(): 10}}});
     bob.send_together([sync, json!({"id": "p", "type": "ping"})]).await;

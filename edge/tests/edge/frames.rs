@@ -7,13 +7,13 @@ use tokio_tungstenite::tungstenite::Message;
 use tokio_tungstenite::tungstenite::protocol::frame::Frame;
 use tokio_tungstenite::tungstenite::protocol::frame::coding::{Data, OpCode};
 
-use crate::harness::Bench;
+use crate::harness::Harness;
 use crate::socket::{Client, http};
 
 #[tokio::test]
 async fn hello_is_first_and_says_who_and_what() {
-    let bench = Bench::start().await;
-    let mut client = Client::open(bench.edge.local_addr(), &bench.token("ann")).await.unwrap();
+    let harness = Harness::start().await;
+    let mut client = Client::open(harness.edge.local_addr(), &harness.token("ann")).await.unwrap();
     let hello = client.next().await.unwrap();
     assert_eq!(hello["type"], "hello");
     let payload = &hello["payload"];
@@ -33,9 +33,9 @@ async fn meta_comes_back_as_its_sender_wrote_it() {
     // Keys out of order and twice, 2^70, a number that no float holds, white space.
     let meta = r#"{ "z":1180591620717411303424, "a" : [1.10,-0, 1e400,null],"z":"\u00e9" }"#;
     let expected = format!("\"meta\":{meta}");
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     let frame = format!(
         r#"{{"type":"message.send","conversation_id":"{tea}","client_msg_id":"m1","payload":{{"meta":{meta},"body":"hi"}}}}"#
     );
@@ -46,7 +46,7 @@ async fn meta_comes_back_as_its_sender_wrote_it() {
     }
     let post =
         format!(r#"{{"meta":{meta},"body":"hi","conversation_id":"{tea}","client_msg_id":"m2"}}"#);
-    let (edge, token) = (bench.edge.local_addr(), bench.token("bob"));
+    let (edge, token) = (harness.edge.local_addr(), harness.token("bob"));
     let sent = http(edge, "POST", "/v1/messages", Some(&token), &post).await;
     assert_eq!((sent.status, &sent.body["seq"]), (201, &json!(2)), "{}", sent.text);
     let text = ann.text_of("message.new").await;
@@ -58,10 +58,10 @@ async fn meta_comes_back_as_its_sender_wrote_it() {
 
 #[tokio::test]
 async fn a_send_is_acknowledged_and_comes_back_as_an_event() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
-    ann.say(tea, "m1", "hi").await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
+    ann.send_message(tea, "m1", "hi").await;
     let ack = ann.next_of("message.ack").await;
     assert_eq!((&ack["re"], &ack["client_msg_id"]), (&json!("m1"), &json!("m1")));
     assert_eq!(ack["conversation_id"], json!(tea));
@@ -75,9 +75,9 @@ async fn a_send_is_acknowledged_and_comes_back_as_an_event() {
             (&json!("ann"), &json!("hi"))
         );
     }
-    ann.say(tea, "m1", "hi").await;
+    ann.send_message(tea, "m1", "hi").await;
     assert_eq!(ann.next_of("message.ack").await["payload"]["duplicate"], true);
-    ann.say(tea, "m1", "something else").await;
+    ann.send_message(tea, "m1", "something else").await;
     let error = ann.next_of("error").await;
     assert_eq!(
         (&error["payload"]["code"], &error["client_msg_id"]),
@@ -87,8 +87,8 @@ async fn a_send_is_acknowledged_and_comes_back_as_an_event() {
 
 #[tokio::test]
 async fn ping_gets_pong_and_types_of_later_versions_an_error() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     ann.send(json!({"id": "p", "type": "ping"})).await;
     let pong = ann.next().await.unwrap();
     assert_eq!((&pong["type"], &pong["re"]), (&json!("pong"), &json!("p")));
@@ -106,10 +106,10 @@ async fn ping_gets_pong_and_types_of_later_versions_an_error() {
 
 #[tokio::test]
 async fn an_answer_to_a_bad_frame_repeats_what_it_had_and_the_session_lives_on() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &[]);
-    let mut ann = bench.session("ann").await;
-    let foreign = bench
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &[]);
+    let mut ann = harness.session("ann").await;
+    let foreign = harness
         .world
         .user_stream_id(&crate::harness::tenant("demo"), &crate::harness::user("ann"))
         .unwrap();
@@ -144,22 +144,22 @@ async fn an_answer_to_a_bad_frame_repeats_what_it_had_and_the_session_lives_on()
         assert_eq!(error["client_msg_id"], frame["client_msg_id"]);
         assert_eq!(error["conversation_id"], frame["conversation_id"]);
     }
-    ann.say(tea, "m", "alive").await;
+    ann.send_message(tea, "m", "alive").await;
     ann.next_of("message.ack").await;
 }
 
 #[tokio::test]
 async fn a_binary_frame_closes_with_1003() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     ann.stream.send(Message::binary(vec![0; 10])).await.unwrap();
     assert_eq!(ann.closed().await, Some(1003));
 }
 
 #[tokio::test]
 async fn a_frame_of_the_limit_is_read_and_one_over_it_closes_with_1009() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     ann.stream.send(Message::text("x".repeat(64 * 1024))).await.unwrap();
     assert_eq!(ann.next().await.unwrap()["payload"]["code"], "bad_frame");
     ann.stream.send(Message::text("x".repeat(64 * 1024 + 1))).await.unwrap();
@@ -168,9 +168,9 @@ async fn a_frame_of_the_limit_is_read_and_one_over_it_closes_with_1009() {
 
 #[tokio::test]
 async fn a_close_reaches_a_client_that_is_still_writing_megabytes() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     for _ in 0..5 {
-        let mut ann = bench.session("ann").await;
+        let mut ann = harness.session("ann").await;
         ann.stream.send(Message::text("x".repeat(8 * 1024 * 1024))).await.unwrap();
         assert_eq!(ann.closed().await, Some(1009));
     }
@@ -178,8 +178,8 @@ async fn a_close_reaches_a_client_that_is_still_writing_megabytes() {
 
 #[tokio::test]
 async fn fragments_count_together() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     let fragment = |first: bool, last: bool| {
         let opcode = OpCode::Data(if first { Data::Text } else { Data::Continue });
         Message::Frame(Frame::message(vec![b'x'; 40 * 1024], opcode, last))
@@ -191,8 +191,8 @@ async fn fragments_count_together() {
 
 #[tokio::test]
 async fn text_that_is_not_utf8_closes_with_1007() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     let frame = Frame::message(vec![0xff, 0xfe], OpCode::Data(Data::Text), true);
     ann.stream.send(Message::Frame(frame)).await.unwrap();
     assert_eq!(ann.closed().await, Some(1007));
@@ -200,8 +200,8 @@ async fn text_that_is_not_utf8_closes_with_1007() {
 
 #[tokio::test]
 async fn repeated_nonsense_closes_with_1008() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     for _ in 0..1_000 {
         if ann.stream.send(Message::text("nonsense")).await.is_err() {
             break;
@@ -212,24 +212,24 @@ async fn repeated_nonsense_closes_with_1008() {
 
 #[tokio::test]
 async fn a_close_is_echoed_and_a_ping_answered() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     ann.stream.send(Message::Ping("x".into())).await.unwrap();
     let pong = futures_util::StreamExt::next(&mut ann.stream).await.unwrap().unwrap();
     assert_eq!(pong, Message::Pong("x".into()));
     ann.stream.send(Message::Close(None)).await.unwrap();
     assert_eq!(ann.closed().await, None);
-    crate::harness::until("the session is gone", || bench.edge.status().sessions == 0).await;
+    crate::harness::until("the session is gone", || harness.edge.status().sessions == 0).await;
 }
 
 #[test]
 fn no_text_frame_is_ever_a_panic_or_a_silence() {
     let runtime = tokio::runtime::Runtime::new().unwrap();
-    let bench = runtime.block_on(Bench::with(hearth_edge::Limits {
+    let harness = runtime.block_on(Harness::with(hearth_edge::Limits {
         bad_frames: u32::MAX,
         ..hearth_edge::Limits::default()
     }));
-    let ann = std::cell::RefCell::new(runtime.block_on(bench.session("ann")));
+    let ann = std::cell::RefCell::new(runtime.block_on(harness.session("ann")));
     proptest!(ProptestConfig::with_cases(64), |(text in "(?s).{0,120}", kind in "[a-z.]{0,12}", any in ".{0,40}")| {
         let crafted = format!(r#"{{"type":"{kind}","id":1{any}}}"#);
         let ann = &mut *ann.borrow_mut();

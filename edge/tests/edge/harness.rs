@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
-use hearth_edge::{Edge, EdgeOptions, Limits, Proxies, Site, Tls};
+use hearth_edge::{Edge, EdgeContext, EdgeOptions, Limits, Proxies, Tls};
 use mesh::{Mesh, MeshCa, MeshOptions};
 use net::{Net, OsNet};
 use region_cache::Regional;
@@ -64,7 +64,7 @@ zone = "closed"
 durability = "region"
 "#;
 
-pub(crate) struct Bench {
+pub(crate) struct Harness {
     pub(crate) edge: Edge,
     pub(crate) owner: Owner,
     pub(crate) world: Arc<World>,
@@ -75,13 +75,13 @@ pub(crate) struct Bench {
     mesh: Mesh,
 }
 
-/// See [`Bench::edge_elsewhere`].
-pub(crate) struct Elsewhere {
+/// See [`Harness::edge_elsewhere`].
+pub(crate) struct RemoteEdge {
     pub(crate) edge: Edge,
     mesh: Mesh,
 }
 
-impl Elsewhere {
+impl RemoteEdge {
     /// It is gone at once, and nobody is told.
     pub(crate) fn crash(self) {
         self.mesh.crash();
@@ -141,7 +141,7 @@ async fn start(
     };
     let listener = OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let public_url = format!("http://{}", listener.local_addr().unwrap());
-    let site = Site {
+    let site = EdgeContext {
         node: mesh.node().clone(),
         world: world.clone(),
         mesh: mesh.clone(),
@@ -165,7 +165,7 @@ async fn start(
     Edge::start(site, options).unwrap()
 }
 
-impl Bench {
+impl Harness {
     pub(crate) async fn start() -> Self {
         Self::with(Limits::default()).await
     }
@@ -219,7 +219,7 @@ impl Bench {
     }
 
     /// An edge of the same mesh in another region; both see each other alive.
-    pub(crate) async fn edge_elsewhere(&self) -> Elsewhere {
+    pub(crate) async fn edge_elsewhere(&self) -> RemoteEdge {
         let mut peers: Vec<Mesh> = self.cores.iter().flatten().cloned().collect();
         peers.push(self.mesh.clone());
         let mesh = join(&self.ca, "r2/edge/1", &peers);
@@ -235,7 +235,7 @@ impl Bench {
             sees(&mesh, &self.mesh) && sees(&self.mesh, &mesh)
         })
         .await;
-        Elsewhere { edge, mesh }
+        RemoteEdge { edge, mesh }
     }
 
     pub(crate) fn token_for(&self, user_name: &str, device: &str) -> String {
@@ -278,7 +278,7 @@ impl Bench {
     }
 
     /// A message through some other edge.
-    pub(crate) fn say(&self, who: &str, id: ConversationId, name: &str, body: &str) {
+    pub(crate) fn send_message(&self, who: &str, id: ConversationId, name: &str, body: &str) {
         let client_msg_id = ClientMsgId::new(name).unwrap();
         let draft = Draft::text(client_msg_id, body);
         self.elsewhere(who, id, UserCommand::Send(draft));

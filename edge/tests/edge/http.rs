@@ -4,23 +4,23 @@ use serde_json::{Value, json};
 use wire::ConversationId;
 use wire::command::Query;
 
-use crate::harness::Bench;
-use crate::socket::{Answered, http};
+use crate::harness::Harness;
+use crate::socket::{HttpResponse, http};
 
-impl Bench {
-    async fn get(&self, user: &str, path: &str) -> Answered {
+impl Harness {
+    async fn get(&self, user: &str, path: &str) -> HttpResponse {
         http(self.edge.local_addr(), "GET", path, Some(&self.token(user)), "").await
     }
 
-    async fn post(&self, user: &str, path: &str, body: Value) -> Answered {
+    async fn post(&self, user: &str, path: &str, body: Value) -> HttpResponse {
         http(self.edge.local_addr(), "POST", path, Some(&self.token(user)), &body.to_string()).await
     }
 }
 
 #[tokio::test]
 async fn a_group_is_made_shown_and_changed() {
-    let bench = Bench::start().await;
-    let made = bench.post("ann", "/v1/groups", json!({"name": "tea", "members": ["bob"]})).await;
+    let harness = Harness::start().await;
+    let made = harness.post("ann", "/v1/groups", json!({"name": "tea", "members": ["bob"]})).await;
     assert_eq!(made.status, 201, "{made:?}");
     let id = made.body["conversation_id"].as_str().unwrap().to_owned();
     for (field, value) in [
@@ -39,53 +39,53 @@ async fn a_group_is_made_shown_and_changed() {
         assert_eq!(made.body[field], value, "{field}");
     }
     let path = format!("/v1/groups/{id}");
-    assert_eq!(bench.get("bob", &path).await.body, made.body);
+    assert_eq!(harness.get("bob", &path).await.body, made.body);
     assert_eq!(
-        bench.get("bob", &format!("{path}?members_after=ann")).await.body["members"][0]["user_id"],
+        harness.get("bob", &format!("{path}?members_after=ann")).await.body["members"][0]["user_id"],
         "bob"
     );
-    let denied = bench.post("bob", &format!("{path}/members"), json!({"add": ["eve"]})).await;
+    let denied = harness.post("bob", &format!("{path}/members"), json!({"add": ["eve"]})).await;
     assert_eq!((denied.status, &denied.body["code"]), (403, &json!("forbidden")));
     let body = json!({"add": ["cid"], "remove": ["bob"], "roles": {}});
-    let changed = bench.post("ann", &format!("{path}/members"), body).await;
+    let changed = harness.post("ann", &format!("{path}/members"), body).await;
     assert_eq!((changed.status, &changed.body["members"][1]["user_id"]), (200, &json!("cid")));
-    assert_eq!(bench.get("bob", &path).await.body["code"], "not_a_member");
+    assert_eq!(harness.get("bob", &path).await.body["code"], "not_a_member");
 }
 
 #[tokio::test]
 async fn a_direct_conversation_is_the_same_for_both() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     let first =
-        bench.post("ann", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
+        harness.post("ann", "/v1/conversations", json!({"kind": "direct", "user_id": "bob"})).await;
     let second =
-        bench.post("bob", "/v1/conversations", json!({"kind": "direct", "user_id": "ann"})).await;
+        harness.post("bob", "/v1/conversations", json!({"kind": "direct", "user_id": "ann"})).await;
     assert_eq!((first.status, second.status), (201, 200));
     assert_eq!(first.body["conversation_id"], second.body["conversation_id"]);
     assert_eq!(first.body["name"], Value::Null);
     let group =
-        bench.post("ann", "/v1/conversations", json!({"kind": "group", "user_id": "bob"})).await;
+        harness.post("ann", "/v1/conversations", json!({"kind": "group", "user_id": "bob"})).await;
     assert_eq!((group.status, &group.body["code"]), (400, &json!("bad_request")));
 }
 
 #[tokio::test]
 async fn messages_are_sent_once_and_read_by_pages() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
     let body = json!({"conversation_id": tea, "client_msg_id": "m1", "body": "hi", "mentions": ["bob"], "meta": {"a": 1}});
-    let sent = bench.post("ann", "/v1/messages", body.clone()).await;
+    let sent = harness.post("ann", "/v1/messages", body.clone()).await;
     assert_eq!(
         (sent.status, &sent.body["seq"], &sent.body["duplicate"]),
         (201, &json!(1), &json!(false))
     );
-    let again = bench.post("ann", "/v1/messages", body).await;
+    let again = harness.post("ann", "/v1/messages", body).await;
     assert_eq!((again.status, &again.body["duplicate"]), (200, &json!(true)));
     let other = json!({"conversation_id": tea, "client_msg_id": "m1", "body": "else"});
-    assert_eq!(bench.post("ann", "/v1/messages", other).await.status, 409);
+    assert_eq!(harness.post("ann", "/v1/messages", other).await.status, 409);
     for n in 2..=60 {
-        bench.say("bob", tea, &format!("m{n}"), "more");
+        harness.send_message("bob", tea, &format!("m{n}"), "more");
     }
     let path = format!("/v1/conversations/{tea}/messages");
-    let seqs = |answer: &Answered| -> Vec<u64> {
+    let seqs = |answer: &HttpResponse| -> Vec<u64> {
         answer.body["messages"]
             .as_array()
             .unwrap()
@@ -93,46 +93,49 @@ async fn messages_are_sent_once_and_read_by_pages() {
             .map(|m| m["seq"].as_u64().unwrap())
             .collect()
     };
-    let newest = bench.get("bob", &path).await;
+    let newest = harness.get("bob", &path).await;
     assert_eq!((seqs(&newest), &newest.body["has_more"]), ((11..=60).collect(), &json!(true)));
-    let first = bench.get("bob", &format!("{path}?after=0&limit=1")).await;
+    let first = harness.get("bob", &format!("{path}?after=0&limit=1")).await;
     assert_eq!(first.body["messages"][0]["client_msg_id"], "m1");
     assert_eq!(first.body["messages"][0]["meta"], json!({"a": 1}));
     assert_eq!((seqs(&first), &first.body["head_seq"]), (vec![1], &json!(60)));
-    assert_eq!(seqs(&bench.get("bob", &format!("{path}?before=4&limit=2")).await), [2, 3]);
+    assert_eq!(seqs(&harness.get("bob", &format!("{path}?before=4&limit=2")).await), [2, 3]);
     for bad in
         ["limit=0", "limit=201", "limit=x", "before=-1", "before=1&after=1", "after=1&after=2"]
     {
-        let refused = bench.get("bob", &format!("{path}?{bad}")).await;
+        let refused = harness.get("bob", &format!("{path}?{bad}")).await;
         assert_eq!((refused.status, &refused.body["code"]), (400, &json!("bad_request")), "{bad}");
     }
-    assert_eq!(bench.get("eve", &path).await.body["code"], "not_a_member");
+    assert_eq!(harness.get("eve", &path).await.body["code"], "not_a_member");
 }
 
 #[tokio::test]
 async fn the_inbox_lists_what_one_is_in() {
-    let bench = Bench::start().await;
-    let (tea, _) = (bench.group("ann", &["bob"]), bench.group("ann", &[]));
-    let inbox = bench.get("bob", "/v1/inbox").await;
+    let harness = Harness::start().await;
+    let (tea, _) = (harness.group("ann", &["bob"]), harness.group("ann", &[]));
+    let inbox = harness.get("bob", "/v1/inbox").await;
     assert_eq!(inbox.body["conversations"].as_array().unwrap().len(), 1);
     assert_eq!(inbox.body["conversations"][0]["conversation_id"], json!(tea));
     assert_eq!(inbox.body["next"], Value::Null);
     assert_eq!(
-        bench.get("ann", "/v1/inbox?limit=1").await.body["conversations"].as_array().unwrap().len(),
+        harness.get("ann", "/v1/inbox?limit=1").await.body["conversations"]
+            .as_array()
+            .unwrap()
+            .len(),
         1
     );
     for bad in ["limit=0", "limit=1000", "cursor=x"] {
-        assert_eq!(bench.get("bob", &format!("/v1/inbox?{bad}")).await.status, 400, "{bad}");
+        assert_eq!(harness.get("bob", &format!("/v1/inbox?{bad}")).await.status, 400, "{bad}");
     }
 }
 
 #[tokio::test]
 async fn the_inbox_is_paged_from_the_conversation_last_active() {
-    let bench = Bench::start().await;
-    let made: Vec<_> = (0..5).map(|_| bench.group("ann", &[])).collect();
+    let harness = Harness::start().await;
+    let made: Vec<_> = (0..5).map(|_| harness.group("ann", &[])).collect();
     let (mut seen, mut path) = (Vec::new(), "/v1/inbox?limit=2".to_owned());
     loop {
-        let page = bench.get("ann", &path).await;
+        let page = harness.get("ann", &path).await;
         let lines = page.body["conversations"].as_array().unwrap();
         seen.extend(lines.iter().map(|line| {
             let id: ConversationId = line["conversation_id"].as_str().unwrap().parse().unwrap();
@@ -142,23 +145,23 @@ async fn the_inbox_is_paged_from_the_conversation_last_active() {
         path = format!("/v1/inbox?limit=2&cursor={next}");
     }
     assert!(seen.len() == 5, "{seen:?}");
-    let asked = bench.owner.homes().queries.clone();
+    let asked = harness.owner.homes().queries.clone();
     assert!(matches!(asked[..], [.., Query::Recent { after: Some(_), limit: 2 }]), "{asked:?}");
     // Ids order those of the same millisecond.
     assert!(seen.is_sorted_by(|a, b| a > b), "{seen:?}");
     assert!(made.iter().all(|id| seen.iter().any(|(_, listed)| listed == id)), "{seen:?}");
     let id = &made[0];
     for bad in [format!("1.{id}"), format!("1.2.{id}.3"), format!("-1.2.{id}"), "1.2.".to_owned()] {
-        let refused = bench.get("ann", &format!("/v1/inbox?cursor={bad}")).await;
+        let refused = harness.get("ann", &format!("/v1/inbox?cursor={bad}")).await;
         assert_eq!((refused.status, &refused.body["code"]), (400, &json!("bad_request")), "{bad}");
     }
 }
 
 #[tokio::test]
 async fn a_user_in_as_many_conversations_as_they_may_be_opens_no_more() {
-    let bench = Bench::start().await;
-    let edge = bench.edge.local_addr();
-    let (ann, bob) = (bench.token_of("small", "ann", 60), bench.token_of("small", "bob", 60));
+    let harness = Harness::start().await;
+    let edge = harness.edge.local_addr();
+    let (ann, bob) = (harness.token_of("small", "ann", 60), harness.token_of("small", "bob", 60));
     let ask = async |token: &str, path: &str, body: Value| {
         let answer = http(edge, "POST", path, Some(token), &body.to_string()).await;
         (answer.status, answer.body["code"].as_str().unwrap_or_default().to_owned())
@@ -179,10 +182,10 @@ async fn a_user_in_as_many_conversations_as_they_may_be_opens_no_more() {
 
 #[tokio::test]
 async fn another_tenant_sees_nothing_by_any_id() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let token = bench.token_of("other", "ann", 60);
-    let edge = bench.edge.local_addr();
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let token = harness.token_of("other", "ann", 60);
+    let edge = harness.edge.local_addr();
     let send = json!({"conversation_id": tea, "client_msg_id": "m", "body": "x"}).to_string();
     for (method, path, body) in [
         ("GET", format!("/v1/groups/{tea}"), ""),
@@ -200,15 +203,15 @@ async fn another_tenant_sees_nothing_by_any_id() {
     let mut ann = crate::socket::Client::open(edge, &token).await.unwrap();
     ann.sync(tea, 0).await;
     assert_eq!(ann.next_of("error").await["payload"]["code"], "not_found");
-    bench.say("ann", tea, "m1", "secret");
+    harness.send_message("ann", tea, "m1", "secret");
     ann.send(json!({"type": "ping"})).await;
     ann.next_of("pong").await;
-    assert!(!bench.edge.status().links.is_empty());
+    assert!(!harness.edge.status().links.is_empty());
 }
 
 #[tokio::test]
 async fn a_home_outside_the_zone_is_denied_and_a_class_it_cannot_have_refused() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     for (body, status, code) in [
         (json!({"name": "x", "home_region": "there"}), 403, "residency_denied"),
         (json!({"name": "x", "home_region": "atlantis"}), 400, "bad_request"),
@@ -222,19 +225,19 @@ async fn a_home_outside_the_zone_is_denied_and_a_class_it_cannot_have_refused() 
         (json!({"members": []}), 400, "bad_request"),
         (json!([]), 400, "bad_request"),
     ] {
-        let refused = bench.post("ann", "/v1/groups", body.clone()).await;
+        let refused = harness.post("ann", "/v1/groups", body.clone()).await;
         assert_eq!((refused.status, &refused.body["code"]), (status, &json!(code)), "{body}");
     }
 }
 
 #[tokio::test]
 async fn every_error_is_a_problem_with_a_code() {
-    let bench = Bench::start().await;
-    let edge = bench.edge.local_addr();
-    let token = bench.token("ann");
+    let harness = Harness::start().await;
+    let edge = harness.edge.local_addr();
+    let token = harness.token("ann");
     let deep = format!("{}{}", "[".repeat(10_000), "]".repeat(10_000));
     let huge = format!(r#"{{"name":"{}"}}"#, "x".repeat(2 * 1024 * 1024));
-    let long = json!({"conversation_id": bench.group("ann", &[]), "client_msg_id": "m", "body": "x".repeat(16_385)})
+    let long = json!({"conversation_id": harness.group("ann", &[]), "client_msg_id": "m", "body": "x".repeat(16_385)})
         .to_string();
     for (method, path, body, status, code) in [
         ("GET", "/", "", 404, "not_found"),
@@ -279,24 +282,24 @@ async fn every_error_is_a_problem_with_a_code() {
 
 #[tokio::test]
 async fn whoever_asks_learns_where_the_edges_are() {
-    let bench = Bench::start().await;
-    let told = http(bench.edge.local_addr(), "GET", "/v1/config", None, "").await;
+    let harness = Harness::start().await;
+    let told = http(harness.edge.local_addr(), "GET", "/v1/config", None, "").await;
     let there = json!({"region": "there", "url": "http://there"});
     assert_eq!((told.status, &told.body["edges"][0]), (200, &there));
     assert_eq!((&told.body["region"], &told.body["dev_login"]), (&json!("here"), &json!(true)));
-    let told = http(bench.edge.local_addr(), "GET", "/v1/config?all=1", None, "").await;
+    let told = http(harness.edge.local_addr(), "GET", "/v1/config?all=1", None, "").await;
     assert_eq!(told.status, 400);
 }
 
 #[tokio::test]
 async fn a_local_mesh_gives_a_token_to_whoever_is_on_the_machine() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     let ask = async |body: Value| {
-        http(bench.edge.local_addr(), "POST", "/v1/dev/token", None, &body.to_string()).await
+        http(harness.edge.local_addr(), "POST", "/v1/dev/token", None, &body.to_string()).await
     };
     let given = ask(json!({"user": "ann", "tenant": "demo"})).await;
     let token = given.body["token"].as_str().unwrap().to_owned();
-    let inbox = http(bench.edge.local_addr(), "GET", "/v1/inbox", Some(&token), "").await;
+    let inbox = http(harness.edge.local_addr(), "GET", "/v1/inbox", Some(&token), "").await;
     assert_eq!(inbox.status, 200);
     assert_eq!(ask(json!({"user": "ann"})).await.status, 200);
     assert_eq!(ask(json!({"user": "ann", "tenant": "nobody"})).await.status, 404);

@@ -13,7 +13,7 @@ use net::{Net, OsNet};
 use rustls::{ClientConfig, version};
 use tokio::task::JoinHandle;
 
-use crate::harness::{Bench, TIMEOUT, until};
+use crate::harness::{Harness, TIMEOUT, until};
 use crate::tls::{Certificate, secure};
 
 /// A client, and its connection, which ends when the edge ends it.
@@ -22,23 +22,23 @@ struct Http2 {
     connection: JoinHandle<hyper::Result<()>>,
 }
 
-struct Secured {
-    bench: Bench,
+struct TlsHarness {
+    harness: Harness,
     config: Arc<ClientConfig>,
 }
 
-impl Secured {
+impl TlsHarness {
     async fn with(limits: Limits) -> Self {
         let certificate = Certificate::new();
-        let bench = Bench::serving(limits, Some(certificate.tls(None))).await;
+        let harness = Harness::serving(limits, Some(certificate.tls(None))).await;
         let mut config = ClientConfig::clone(&certificate.client(&version::TLS13));
         config.alpn_protocols = vec![b"h2".to_vec(), b"http/1.1".to_vec()];
-        Self { bench, config: Arc::new(config) }
+        Self { harness, config: Arc::new(config) }
     }
 
     /// With so much room for answers that are not read.
     async fn open(&self, window: u32) -> Http2 {
-        let stream = OsNet.connect(self.bench.edge.local_addr()).await.unwrap();
+        let stream = OsNet.connect(self.harness.edge.local_addr()).await.unwrap();
         let stream = secure(stream, &self.config).await.unwrap();
         assert_eq!(stream.get_ref().1.alpn_protocol(), Some(&b"h2"[..]));
         let (send, connection) = http2::Builder::new(TokioExecutor::new())
@@ -85,11 +85,11 @@ fn request(method: Method, path: &str, token: &str, body: String) -> Request<Ful
 
 #[tokio::test]
 async fn the_api_answers_on_one_connection_and_a_websocket_wants_another() {
-    let secured = Secured::with(Limits::default()).await;
-    let token = secured.bench.token("ann");
-    let tea = secured.bench.group("ann", &[]);
+    let secured = TlsHarness::with(Limits::default()).await;
+    let token = secured.harness.token("ann");
+    let tea = secured.harness.group("ann", &[]);
     for n in 0..60 {
-        secured.bench.say("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
+        secured.harness.send_message("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
     }
     let mut client = secured.open(64 * 1024).await;
     let page = client.get(&format!("/v1/conversations/{tea}/messages?limit=200"), &token).await;
@@ -107,14 +107,14 @@ async fn the_api_answers_on_one_connection_and_a_websocket_wants_another() {
 
 #[tokio::test]
 async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() {
-    let secured = Secured::with(Limits { http_pipelined: 4, ..Limits::default() }).await;
-    let token = secured.bench.token("ann");
-    let tea = secured.bench.group("ann", &[]);
+    let secured = TlsHarness::with(Limits { http_pipelined: 4, ..Limits::default() }).await;
+    let token = secured.harness.token("ann");
+    let tea = secured.harness.group("ann", &[]);
     let mut client = secured.open(64 * 1024).await;
     // The first answer comes after the edge's settings.
     client.get("/nowhere", &token).await;
-    secured.bench.owner.homes().deaf = true;
-    let before = secured.bench.owner.homes().commands.len();
+    secured.harness.owner.homes().deaf = true;
+    let before = secured.harness.owner.homes().commands.len();
     let mut asked = Vec::new();
     for n in 0..10 {
         let body = format!(r#"{{"conversation_id":"{tea}","client_msg_id":"m{n}","body":"hi"}}"#);
@@ -122,13 +122,13 @@ async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() 
         let answer = client.send.send_request(request(Method::POST, "/v1/messages", &token, body));
         asked.push(tokio::spawn(answer));
     }
-    until("four are at the home", || secured.bench.owner.homes().commands.len() - before >= 4)
+    until("four are at the home", || secured.harness.owner.homes().commands.len() - before >= 4)
         .await;
     // Time for a fifth.
     tokio::time::sleep(Duration::from_millis(300)).await;
-    assert_eq!(secured.bench.owner.homes().commands.len() - before, 4);
-    secured.bench.owner.homes().deaf = false;
-    secured.bench.owner.homes().end_streams();
+    assert_eq!(secured.harness.owner.homes().commands.len() - before, 4);
+    secured.harness.owner.homes().deaf = false;
+    secured.harness.owner.homes().end_streams();
     for answer in asked {
         assert_eq!(answer.await.unwrap().unwrap().status(), StatusCode::CREATED);
     }
@@ -137,11 +137,11 @@ async fn so_many_requests_are_answered_at_a_time_and_the_next_ones_after_them() 
 #[tokio::test]
 async fn a_client_that_takes_nothing_of_one_answer_is_cut_off_though_it_takes_others() {
     let limits = Limits { http_write: Duration::from_millis(600), ..Limits::default() };
-    let secured = Secured::with(limits).await;
-    let token = secured.bench.token("ann");
-    let tea = secured.bench.group("ann", &[]);
+    let secured = TlsHarness::with(limits).await;
+    let token = secured.harness.token("ann");
+    let tea = secured.harness.group("ann", &[]);
     for n in 0..60 {
-        secured.bench.say("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
+        secured.harness.send_message("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
     }
     let mut client = secured.open(1_000).await;
     let path = format!("/v1/conversations/{tea}/messages?limit=200");
@@ -164,11 +164,11 @@ async fn a_client_that_takes_nothing_of_one_answer_is_cut_off_though_it_takes_ot
 #[tokio::test]
 async fn a_slow_reader_gets_all_of_a_long_answer() {
     let limits = Limits { http_write: Duration::from_secs(1), ..Limits::default() };
-    let secured = Secured::with(limits).await;
-    let token = secured.bench.token("ann");
-    let tea = secured.bench.group("ann", &[]);
+    let secured = TlsHarness::with(limits).await;
+    let token = secured.harness.token("ann");
+    let tea = secured.harness.group("ann", &[]);
     for n in 0..20 {
-        secured.bench.say("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
+        secured.harness.send_message("ann", tea, &format!("m{n}"), &"x".repeat(15_000));
     }
     let mut client = secured.open(16 * 1024).await;
     let path = format!("/v1/conversations/{tea}/messages?limit=200");
@@ -188,7 +188,7 @@ async fn an_idle_connection_and_one_that_asks_nothing_end() {
         http_idle: Duration::from_secs(3),
         ..Limits::default()
     };
-    let secured = Secured::with(limits).await;
+    let secured = TlsHarness::with(limits).await;
     secured.open(64 * 1024).await.ended().await;
     let mut idle = secured.open(64 * 1024).await;
     assert_eq!(idle.get("/nowhere", "none").await.status(), StatusCode::NOT_FOUND);
@@ -200,7 +200,7 @@ async fn an_idle_connection_and_one_that_asks_nothing_end() {
 
 #[tokio::test]
 async fn a_stranger_is_told_to_go_after_so_many_requests() {
-    let secured = Secured::with(Limits::default()).await;
+    let secured = TlsHarness::with(Limits::default()).await;
     let mut client = secured.open(64 * 1024).await;
     for _ in 0..32 {
         assert_eq!(client.get("/v1/inbox", "none").await.status(), StatusCode::UNAUTHORIZED);

@@ -6,7 +6,7 @@ use wire::codec::{self, Numbered as _, SKIPPABLE, Unknown};
 use wire::command::Delivery;
 use wire::stream::FromOwner;
 
-use crate::harness::Bench;
+use crate::harness::Harness;
 
 /// A kind of everything that only the next version knows.
 const NEW_KIND: u16 = 900;
@@ -59,22 +59,22 @@ fn newer_change(change: &Change) -> Vec<u8> {
 
 #[tokio::test]
 async fn an_edge_delivers_what_it_knows_of_a_newer_core_and_passes_over_the_rest() {
-    let bench = Bench::start().await;
-    bench.owner.homes().newer = true;
-    let tea = bench.group("ann", &["bob"]);
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    harness.owner.homes().newer = true;
+    let tea = harness.group("ann", &["bob"]);
+    let mut ann = harness.session("ann").await;
     let seq = |frame: &serde_json::Value| frame["payload"]["seq"].as_u64().unwrap();
-    bench.say("bob", tea, "m1", "hi");
+    harness.send_message("bob", tea, "m1", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 1);
     // An event of the next version stands between two messages.
-    bench.change("ann", tea, &["eve"], &[]);
-    bench.say("bob", tea, "m2", "hi");
+    harness.change("ann", tea, &["eve"], &[]);
+    harness.send_message("bob", tea, "m2", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 2);
-    ann.say(tea, "m3", "hi").await;
+    ann.send_message(tea, "m3", "hi").await;
     assert_eq!(seq(&ann.next_of("message.ack").await), 3);
     assert_eq!(seq(&ann.next_of("message.new").await), 3);
     // After a break it watches from behind the event that it does not know.
-    bench.owner.homes().end_streams();
-    bench.say("bob", tea, "m4", "hi");
+    harness.owner.homes().end_streams();
+    harness.send_message("bob", tea, "m4", "hi");
     assert_eq!(seq(&ann.next_of("message.new").await), 4);
 }

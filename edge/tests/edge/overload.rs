@@ -12,7 +12,7 @@ use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 use wire::signal::Signal;
 
-use crate::harness::{Bench, until};
+use crate::harness::{Harness, until};
 use crate::socket::{Client, http};
 
 /// Tasks that always have something to do, and how long each works when it has its turn. Whatever
@@ -43,30 +43,30 @@ fn keep_busy(runtime: &Runtime, is_over: &Arc<AtomicBool>) {
 fn an_edge_that_is_late_takes_messages_and_sheds_the_rest_until_it_is_not() {
     // The clients and everybody else have a runtime of their own, and time.
     let (others, late) = (runtime(), runtime());
-    let bench = others.block_on(Bench::start());
-    let (edge, _mesh) = late.block_on(bench.another_edge());
+    let harness = others.block_on(Harness::start());
+    let (edge, _mesh) = late.block_on(harness.another_edge());
     let is_over = Arc::default();
     others.block_on(async {
-        let mut ann = Client::open(edge.local_addr(), &bench.token("ann")).await.unwrap();
+        let mut ann = Client::open(edge.local_addr(), &harness.token("ann")).await.unwrap();
         ann.next_of("hello").await;
         keep_busy(&late, &is_over);
-        chat(&bench, &edge, ann, &is_over).await;
+        chat(&harness, &edge, ann, &is_over).await;
     });
 }
 
-async fn chat(bench: &Bench, edge: &Edge, mut ann: Client, is_over: &AtomicBool) {
-    let tea = bench.group("ann", &["bob"]);
-    let mut bob = bench.session("bob").await;
+async fn chat(harness: &Harness, edge: &Edge, mut ann: Client, is_over: &AtomicBool) {
+    let tea = harness.group("ann", &["bob"]);
+    let mut bob = harness.session("bob").await;
     let typing =
         json!({"type": "typing.send", "conversation_id": tea, "payload": {"state": "start"}});
     let read = json!({"type": "receipt.send", "conversation_id": tea, "payload": {"kind": "read", "seq": 1}});
     let watch = json!({"type": "presence.watch", "payload": {"user_ids": ["bob"]}});
     let path = format!("/v1/conversations/{tea}/messages");
     let history =
-        async || http(edge.local_addr(), "GET", &path, Some(&bench.token("ann")), "").await;
+        async || http(edge.local_addr(), "GET", &path, Some(&harness.token("ann")), "").await;
     until("it sheds reads", || edge.status().shed.contains(&Work::Reads)).await;
 
-    ann.say(tea, "m1", "still here").await;
+    ann.send_message(tea, "m1", "still here").await;
     assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], 1);
     assert_eq!(bob.next_of("message.new").await["payload"]["body"], "still here");
     let ping = json!({"type": "ping", "id": "p"});
@@ -75,16 +75,16 @@ async fn chat(bench: &Bench, edge: &Edge, mut ann: Client, is_over: &AtomicBool)
     let refused = history().await;
     assert_eq!((refused.status, &refused.body["code"]), (503, &json!("overloaded")));
     assert!(refused.head.contains("retry-after"));
-    assert_eq!(bench.owner.homes().signals, [], "typing is dropped, and the receipt waits");
+    assert_eq!(harness.owner.homes().signals, [], "typing is dropped, and the receipt waits");
 
     is_over.store(true, Ordering::Relaxed);
     until("it sheds nothing", || edge.status().shed.is_empty()).await;
-    until("the receipt has come", || !bench.owner.homes().signals.is_empty()).await;
+    until("the receipt has come", || !harness.owner.homes().signals.is_empty()).await;
     let is_receipt = |signal: &Signal| matches!(signal, Signal::Receipt { read: true, seq: 1, .. });
-    assert!(bench.owner.homes().signals.iter().all(is_receipt));
+    assert!(harness.owner.homes().signals.iter().all(is_receipt));
     assert_eq!(history().await.status, 200);
     assert_eq!(ann.next_of("presence").await["payload"]["user_id"], "bob", "told late");
     ann.send(typing).await;
     let is_typing = |signal: &Signal| matches!(signal, Signal::Typing { active: true });
-    until("typing comes", || bench.owner.homes().signals.iter().any(is_typing)).await;
+    until("typing comes", || harness.owner.homes().signals.iter().any(is_typing)).await;
 }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 use serde_json::{Value, json};
 use wire::command::UserCommand;
 
-use crate::harness::{Bench, tenant, until, user};
+use crate::harness::{Harness, tenant, until, user};
 use crate::socket::{Client, http};
 
 /// The state of a user, as the next `presence` says.
@@ -34,8 +34,8 @@ async fn set(client: &mut Client, state: &str) {
 
 #[tokio::test]
 async fn who_watches_is_told_of_each_at_once_and_then_of_every_change() {
-    let bench = Bench::start().await;
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     set(&mut bob, "away").await;
     ask(&mut ann, "presence.watch", &["bob"]).await;
     becomes(&mut ann, "bob", "away").await;
@@ -43,7 +43,7 @@ async fn who_watches_is_told_of_each_at_once_and_then_of_every_change() {
     becomes(&mut ann, "cid", "offline").await;
     set(&mut bob, "dnd").await;
     assert_eq!(hears(&mut ann).await, is("bob", "dnd"));
-    let mut phone = bench.session("bob").await;
+    let mut phone = harness.session("bob").await;
     set(&mut bob, "invisible").await;
     assert_eq!(hears(&mut ann).await, is("bob", "online"), "the phone is there");
     set(&mut phone, "invisible").await;
@@ -56,12 +56,12 @@ async fn who_watches_is_told_of_each_at_once_and_then_of_every_change() {
 
 #[tokio::test]
 async fn a_user_who_is_back_within_a_moment_was_never_gone_and_one_who_is_not_was_last_seen_then() {
-    let bench = Bench::start().await;
-    let (mut ann, bob) = (bench.session("ann").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let (mut ann, bob) = (harness.session("ann").await, harness.session("bob").await);
     ask(&mut ann, "presence.watch", &["bob"]).await;
     becomes(&mut ann, "bob", "online").await;
     drop(bob);
-    let mut bob = bench.session("bob").await;
+    let mut bob = harness.session("bob").await;
     set(&mut bob, "dnd").await;
     assert_eq!(hears(&mut ann).await, is("bob", "dnd"), "not offline before");
     drop(bob);
@@ -72,33 +72,33 @@ async fn a_user_who_is_back_within_a_moment_was_never_gone_and_one_who_is_not_wa
 
 #[tokio::test]
 async fn both_sides_of_a_direct_conversation_hear_of_each_other_without_asking() {
-    let bench = Bench::start().await;
-    let direct = bench.world.direct_id(&tenant("demo"), &user("ann"), &user("bob")).unwrap();
-    bench.elsewhere("ann", direct, UserCommand::OpenDirect { with: user("bob") });
-    let mut ann = bench.session("ann").await;
-    let mut bob = bench.session("bob").await;
+    let harness = Harness::start().await;
+    let direct = harness.world.direct_id(&tenant("demo"), &user("ann"), &user("bob")).unwrap();
+    harness.elsewhere("ann", direct, UserCommand::OpenDirect { with: user("bob") });
+    let mut ann = harness.session("ann").await;
+    let mut bob = harness.session("bob").await;
     assert_eq!(hears(&mut ann).await, is("bob", "online"));
     assert_eq!(hears(&mut bob).await, is("ann", "online"));
 }
 
 #[tokio::test]
 async fn another_tenants_user_of_the_same_name_is_never_there() {
-    let bench = Bench::start().await;
-    let _bob = bench.session("bob").await;
-    let token = bench.token_of("other", "eve", 3_600);
-    let mut eve = Client::open(bench.edge.local_addr(), &token).await.unwrap();
+    let harness = Harness::start().await;
+    let _bob = harness.session("bob").await;
+    let token = harness.token_of("other", "eve", 3_600);
+    let mut eve = Client::open(harness.edge.local_addr(), &token).await.unwrap();
     eve.next_of("hello").await;
     ask(&mut eve, "presence.watch", &["bob"]).await;
     assert_eq!(hears(&mut eve).await, is("bob", "offline"));
-    let mut ann = bench.session("ann").await;
+    let mut ann = harness.session("ann").await;
     ask(&mut ann, "presence.watch", &["bob"]).await;
     becomes(&mut ann, "bob", "online").await;
 }
 
 #[tokio::test]
 async fn a_session_watches_a_thousand_users_and_gets_an_answer_for_each() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     let names: Vec<String> = (0..1_000).map(|n| format!("u{n}")).collect();
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     ask(&mut ann, "presence.watch", &names).await;
@@ -117,12 +117,12 @@ async fn a_session_watches_a_thousand_users_and_gets_an_answer_for_each() {
 #[tokio::test]
 async fn a_client_that_was_too_slow_for_changes_knows_in_the_end_how_everybody_is() {
     let limits = hearth_edge::Limits { outbox_events: 4, ..hearth_edge::Limits::default() };
-    let bench = Bench::with(limits).await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::with(limits).await;
+    let mut ann = harness.session("ann").await;
     let mut others = Vec::new();
     let names: Vec<String> = (0..20).map(|n| format!("u{n}")).collect();
     for name in &names {
-        others.push(bench.session(name).await);
+        others.push(harness.session(name).await);
     }
     let names: Vec<&str> = names.iter().map(String::as_str).collect();
     ask(&mut ann, "presence.watch", &names).await;
@@ -140,14 +140,14 @@ async fn a_client_that_was_too_slow_for_changes_knows_in_the_end_how_everybody_i
 
 #[tokio::test]
 async fn a_session_that_has_ended_leaves_nothing_behind() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     ask(&mut ann, "presence.watch", &["bob"]).await;
     let _: Value = ann.next_of("presence").await;
     drop(ann);
-    until("the session has ended", || bench.edge.status().sessions == 0).await;
-    let mut again = bench.session("ann").await;
-    let mut bob = bench.session("bob").await;
+    until("the session has ended", || harness.edge.status().sessions == 0).await;
+    let mut again = harness.session("ann").await;
+    let mut bob = harness.session("bob").await;
     set(&mut bob, "away").await;
     ask(&mut again, "presence.watch", &["cid"]).await;
     assert_eq!(
@@ -157,45 +157,46 @@ async fn a_session_that_has_ended_leaves_nothing_behind() {
     );
 }
 
-async fn call(bench: &Bench, method: &str, path: &str, who: &str, body: &str) {
-    let answer = http(bench.edge.local_addr(), method, path, Some(&bench.token(who)), body).await;
+async fn call(harness: &Harness, method: &str, path: &str, who: &str, body: &str) {
+    let answer =
+        http(harness.edge.local_addr(), method, path, Some(&harness.token(who)), body).await;
     assert!((200..300).contains(&answer.status), "{answer:?}");
 }
 
 #[tokio::test]
 async fn who_blocks_somebody_and_who_is_blocked_are_not_there_for_each_other() {
-    let bench = Bench::start().await;
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     ask(&mut ann, "presence.watch", &["bob"]).await;
     ask(&mut bob, "presence.watch", &["ann"]).await;
     becomes(&mut ann, "bob", "online").await;
     becomes(&mut bob, "ann", "online").await;
-    call(&bench, "PUT", "/v1/blocks/bob", "ann", "").await;
+    call(&harness, "PUT", "/v1/blocks/bob", "ann", "").await;
     assert_eq!(hears(&mut ann).await, is("bob", "offline"));
     assert_eq!(hears(&mut bob).await, is("ann", "offline"));
     set(&mut ann, "dnd").await;
-    let mut cid = bench.session("cid").await;
+    let mut cid = harness.session("cid").await;
     ask(&mut cid, "presence.watch", &["ann"]).await;
     becomes(&mut cid, "ann", "dnd").await;
-    let mut later = bench.session("bob").await;
+    let mut later = harness.session("bob").await;
     ask(&mut later, "presence.watch", &["ann"]).await;
     assert_eq!(hears(&mut later).await, is("ann", "offline"));
-    call(&bench, "DELETE", "/v1/blocks/bob", "ann", "").await;
+    call(&harness, "DELETE", "/v1/blocks/bob", "ann", "").await;
     assert_eq!(hears(&mut ann).await, is("bob", "online"));
     assert_eq!(hears(&mut bob).await, is("ann", "dnd"), "and nothing before");
 }
 
 #[tokio::test]
 async fn when_somebody_was_last_seen_is_shown_only_as_long_as_they_allow_it() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
-    let (bob, cid) = (bench.session("bob").await, bench.session("cid").await);
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
+    let (bob, cid) = (harness.session("bob").await, harness.session("cid").await);
     ask(&mut ann, "presence.watch", &["bob", "cid"]).await;
     for _ in 0..2 {
         assert_eq!(hears(&mut ann).await.1, "online");
     }
     let hide = r#"{"settings":{"show_last_seen":false}}"#;
-    call(&bench, "PATCH", "/v1/users/me", "bob", hide).await;
+    call(&harness, "PATCH", "/v1/users/me", "bob", hide).await;
     drop(bob);
     let gone = ann.next_of("presence").await["payload"].clone();
     assert_eq!(gone, json!({"user_id": "bob", "state": "offline"}));
@@ -203,7 +204,7 @@ async fn when_somebody_was_last_seen_is_shown_only_as_long_as_they_allow_it() {
     let gone = ann.next_of("presence").await["payload"].clone();
     assert!(gone["last_seen_ms"].is_u64(), "{gone}");
     // Nobody follows the stream of a user who is not there.
-    call(&bench, "PATCH", "/v1/users/me", "cid", hide).await;
+    call(&harness, "PATCH", "/v1/users/me", "cid", hide).await;
     let began = Instant::now();
     loop {
         ask(&mut ann, "presence.watch", &["cid"]).await;

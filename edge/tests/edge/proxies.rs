@@ -3,25 +3,25 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use hearth_edge::{Limits, Proxies, ProxiesTell};
+use hearth_edge::{Limits, Proxies, ProxyHeader};
 use net::{Net, OsNet};
 use rustls::version;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use crate::harness::{Bench, TIMEOUT, until};
-use crate::socket::{Answered, Client};
+use crate::harness::{Harness, TIMEOUT, until};
+use crate::socket::{Client, HttpResponse};
 use crate::tls::{Certificate, secure};
 
 const REQUEST: &[u8] = b"GET /nowhere HTTP/1.1\r\nhost: x\r\n\r\n";
 
 /// Everybody on this machine is a proxy.
-fn here(tell: ProxiesTell) -> Proxies {
-    Proxies { networks: vec!["127.0.0.0/8".parse().unwrap()], tell }
+fn here(header: ProxyHeader) -> Proxies {
+    Proxies { networks: vec!["127.0.0.0/8".parse().unwrap()], header }
 }
 
 /// Someone else is.
 fn elsewhere() -> Proxies {
-    Proxies { networks: vec!["10.0.0.0/8".parse().unwrap()], tell: ProxiesTell::ProxyV2 }
+    Proxies { networks: vec!["10.0.0.0/8".parse().unwrap()], header: ProxyHeader::ProxyV2 }
 }
 
 fn one_each() -> Limits {
@@ -55,8 +55,8 @@ async fn answer(stream: &mut net::Stream) -> Option<u16> {
 
 #[tokio::test]
 async fn a_connection_counts_for_the_address_that_a_proxy_names() {
-    let bench = Bench::behind(one_each(), None, here(ProxiesTell::ProxyV2)).await;
-    let edge = bench.edge.local_addr();
+    let harness = Harness::behind(one_each(), None, here(ProxyHeader::ProxyV2)).await;
+    let edge = harness.edge.local_addr();
     let mut first = open(edge, &header(1)).await;
     let mut second = open(edge, &header(2)).await;
     assert_eq!((ask(&mut first).await, ask(&mut second).await), (Some(404), Some(404)));
@@ -79,10 +79,10 @@ async fn a_connection_counts_for_the_address_that_a_proxy_names() {
 async fn the_word_of_a_proxy_comes_before_tls() {
     let certificate = Certificate::new();
     let tls = Some(certificate.tls(None));
-    let bench = Bench::behind(one_each(), tls, here(ProxiesTell::ProxyV2)).await;
+    let harness = Harness::behind(one_each(), tls, here(ProxyHeader::ProxyV2)).await;
     let client = certificate.client(&version::TLS13);
     for n in 1..4 {
-        let stream = open(bench.edge.local_addr(), &header(n)).await;
+        let stream = open(harness.edge.local_addr(), &header(n)).await;
         let mut stream = net::Stream::boxed(secure(stream, &client).await.unwrap());
         assert_eq!(ask(&mut stream).await, Some(404));
     }
@@ -91,8 +91,8 @@ async fn the_word_of_a_proxy_comes_before_tls() {
 #[tokio::test]
 async fn a_proxy_that_names_nobody_is_not_served() {
     let limits = Limits { http_head: Duration::from_millis(500), ..Limits::default() };
-    let bench = Bench::behind(limits, None, here(ProxiesTell::ProxyV2)).await;
-    let edge = bench.edge.local_addr();
+    let harness = Harness::behind(limits, None, here(ProxyHeader::ProxyV2)).await;
+    let edge = harness.edge.local_addr();
     assert_eq!(ask(&mut open(edge, b"").await).await, None);
     assert_eq!(ask(&mut open(edge, b"PROXY TCP4 192.0.2.7 127.0.0.1 1 2\r\n").await).await, None);
     let mut silent = open(edge, &header(1)[..14]).await;
@@ -104,44 +104,44 @@ async fn a_proxy_that_names_nobody_is_not_served() {
 async fn nobody_else_is_believed() {
     let certificate = Certificate::new();
     for proxies in [Proxies::default(), elsewhere()] {
-        let plain = Bench::behind(one_each(), None, proxies.clone()).await;
+        let plain = Harness::behind(one_each(), None, proxies.clone()).await;
         let forged = ask(&mut open(plain.edge.local_addr(), &header(1)).await).await;
         assert!(matches!(forged, None | Some(400)), "{forged:?}");
         let tls = Some(certificate.tls(None));
-        let secured = Bench::behind(Limits::default(), tls, proxies).await;
+        let secured = Harness::behind(Limits::default(), tls, proxies).await;
         let stream = open(secured.edge.local_addr(), &header(1)).await;
         let client = certificate.client(&version::TLS13);
         assert!(secure(stream, &client).await.is_err());
     }
 }
 
-async fn session(bench: &Bench, forwarded_for: &str) -> Result<Client, Answered> {
-    let token = format!("Bearer {}", bench.token("ann"));
+async fn session(harness: &Harness, forwarded_for: &str) -> Result<Client, HttpResponse> {
+    let token = format!("Bearer {}", harness.token("ann"));
     let headers = [("authorization", token.as_str()), ("x-forwarded-for", forwarded_for)];
-    Client::open_with(bench.edge.local_addr(), &headers).await
+    Client::open_with(harness.edge.local_addr(), &headers).await
 }
 
 #[tokio::test]
 async fn behind_an_http_proxy_sessions_count_for_whom_it_forwards() {
-    let bench = Bench::behind(one_each(), None, here(ProxiesTell::ForwardedFor)).await;
-    let ann = session(&bench, "192.0.2.1").await.unwrap();
-    let _bob = session(&bench, "192.0.2.2").await.unwrap();
+    let harness = Harness::behind(one_each(), None, here(ProxyHeader::ForwardedFor)).await;
+    let ann = session(&harness, "192.0.2.1").await.unwrap();
+    let _bob = session(&harness, "192.0.2.2").await.unwrap();
     // What the client itself wrote into the header stands first, and does not count.
     for chain in ["192.0.2.1", "198.51.100.9, 192.0.2.1", "198.51.100.9, 192.0.2.1, 127.0.0.2"] {
-        let refused = session(&bench, chain).await.err().unwrap();
+        let refused = session(&harness, chain).await.err().unwrap();
         assert_eq!((refused.status, &refused.body["code"]), (429, &"rate_limited".into()));
     }
-    assert_eq!(session(&bench, "nobody").await.err().unwrap().status, 400);
+    assert_eq!(session(&harness, "nobody").await.err().unwrap().status, 400);
     drop(ann);
-    until("her session has ended", || bench.edge.status().sessions == 1).await;
+    until("her session has ended", || harness.edge.status().sessions == 1).await;
     loop {
-        if session(&bench, "192.0.2.1").await.is_ok() {
+        if session(&harness, "192.0.2.1").await.is_ok() {
             break;
         }
     }
     // Requests of many come on the connections of the proxy.
     let mut shared =
-        [open(bench.edge.local_addr(), b"").await, open(bench.edge.local_addr(), b"").await];
+        [open(harness.edge.local_addr(), b"").await, open(harness.edge.local_addr(), b"").await];
     for stream in &mut shared {
         assert_eq!(ask(stream).await, Some(404));
     }
@@ -150,9 +150,9 @@ async fn behind_an_http_proxy_sessions_count_for_whom_it_forwards() {
 #[tokio::test]
 async fn behind_an_http_proxy_strangers_count_for_whom_it_forwards() {
     let limits = Limits { strangers_per_minute: 1, ..Limits::default() };
-    let bench = Bench::behind(limits, None, here(ProxiesTell::ForwardedFor)).await;
-    let mut shared = open(bench.edge.local_addr(), b"").await;
-    let good = bench.token("ann");
+    let harness = Harness::behind(limits, None, here(ProxyHeader::ForwardedFor)).await;
+    let mut shared = open(harness.edge.local_addr(), b"").await;
+    let good = harness.token("ann");
     for (client, token, status) in [
         (1, good.as_str(), 200),
         (1, "none", 401),
@@ -172,8 +172,8 @@ async fn behind_an_http_proxy_strangers_count_for_whom_it_forwards() {
 
 #[tokio::test]
 async fn what_a_stranger_says_of_itself_does_not_count() {
-    let bench = Bench::behind(one_each(), None, elsewhere()).await;
-    let _first = session(&bench, "192.0.2.1").await.unwrap();
-    let mut second = open(bench.edge.local_addr(), b"").await;
+    let harness = Harness::behind(one_each(), None, elsewhere()).await;
+    let _first = session(&harness, "192.0.2.1").await.unwrap();
+    let mut second = open(harness.edge.local_addr(), b"").await;
     assert_eq!(ask(&mut second).await, None, "its address has one");
 }

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::harness::Bench;
+use crate::harness::Harness;
 use crate::socket::{Client, http};
 
 /// The answers to so many frames of one session.
@@ -19,11 +19,11 @@ async fn answers(client: &mut Client, kind: &str, count: usize) -> Vec<Value> {
 
 #[tokio::test]
 async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earlier_one() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
     for n in 1..=100 {
-        ann.say(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(tea, &format!("m{n}"), "hi").await;
     }
     let answers = answers(&mut ann, "message.ack", 100).await;
     let refused = |frame: &&Value| frame["type"] == "error";
@@ -38,12 +38,12 @@ async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earli
     let in_order: Vec<String> = (1..=acked.len()).map(|n| format!("m{n}")).collect();
     assert_eq!(acked, in_order, "the first ones, and no later one before its time");
     // Others, and whoever has waited, are served.
-    bob.say(tea, "b1", "hi").await;
+    bob.send_message(tea, "b1", "hi").await;
     assert_eq!(bob.next_of("message.ack").await["client_msg_id"], "b1");
     let mut attempt = 0;
     loop {
         attempt += 1;
-        ann.say(tea, &format!("later-{attempt}"), "hi").await;
+        ann.send_message(tea, &format!("later-{attempt}"), "hi").await;
         let answer = self::answers(&mut ann, "message.ack", 1).await.remove(0);
         match answer["payload"]["retry_after_ms"].as_u64() {
             Some(ms) => tokio::time::sleep(std::time::Duration::from_millis(ms)).await,
@@ -55,10 +55,10 @@ async fn messages_over_the_rate_are_refused_with_a_time_and_none_passes_an_earli
 
 #[tokio::test]
 async fn changes_of_messages_count_as_messages() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &[]);
-    let mut ann = bench.session("ann").await;
-    ann.say(tea, "m", "hi").await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &[]);
+    let mut ann = harness.session("ann").await;
+    ann.send_message(tea, "m", "hi").await;
     ann.next_of("message.ack").await;
     for n in 0..100 {
         ann.send(
@@ -72,7 +72,7 @@ async fn changes_of_messages_count_as_messages() {
     let refused = answers.iter().filter(limited).count();
     assert!((1..=41).contains(&refused), "{refused} of 100 behind one of a burst of 60");
 
-    let (edge, token) = (bench.edge.local_addr(), bench.token("ann"));
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     let path = format!("/v1/conversations/{tea}/messages/1/reactions/+1");
     let mut tries = 0;
     loop {
@@ -87,8 +87,8 @@ async fn changes_of_messages_count_as_messages() {
 
 #[tokio::test]
 async fn frames_requests_and_new_groups_have_rates_of_their_own() {
-    let bench = Bench::start().await;
-    let mut ann = bench.session("ann").await;
+    let harness = Harness::start().await;
+    let mut ann = harness.session("ann").await;
     for _ in 0..400 {
         ann.send(json!({"type": "ping"})).await;
     }
@@ -96,7 +96,7 @@ async fn frames_requests_and_new_groups_have_rates_of_their_own() {
     let codes: Vec<&Value> = pings.iter().map(|frame| &frame["payload"]["code"]).collect();
     assert!(codes.contains(&&json!("rate_limited")) && codes.contains(&&Value::Null));
 
-    let (edge, token) = (bench.edge.local_addr(), bench.token("ann"));
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     let limits = http(edge, "GET", "/v1/limits", Some(&token), "").await;
     assert_eq!((limits.status, &limits.body["sends_per_second"]), (200, &json!(20)));
     assert_eq!(limits.body["conversations_burst"], 50);
@@ -117,11 +117,11 @@ async fn frames_requests_and_new_groups_have_rates_of_their_own() {
 
 #[tokio::test]
 async fn a_user_has_ten_sessions_a_type_of_device_and_hears_so_before_the_upgrade() {
-    let bench = Bench::start().await;
-    let (edge, token) = (bench.edge.local_addr(), bench.token("ann"));
+    let harness = Harness::start().await;
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     let mut sessions = Vec::new();
     for _ in 0..10 {
-        sessions.push(bench.session("ann").await);
+        sessions.push(harness.session("ann").await);
     }
     let refused = Client::open(edge, &token).await.err().expect("a refusal");
     assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
@@ -132,23 +132,23 @@ async fn a_user_has_ten_sessions_a_type_of_device_and_hears_so_before_the_upgrad
         http(edge, "POST", "/v1/ws/token", Some(&token), r#"{"device_id":"phone-1"}"#).await;
     assert_eq!(phone.status, 200, "another type of device has its own ten");
     drop(sessions.pop());
-    crate::harness::until("the session has ended", || bench.edge.status().sessions < 10).await;
-    bench.session("ann").await;
+    crate::harness::until("the session has ended", || harness.edge.status().sessions < 10).await;
+    harness.session("ann").await;
 }
 
 #[tokio::test]
 async fn large_frames_that_wait_for_their_users_turn_come_whole_and_in_order() {
     const MESSAGES: u64 = 40;
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &[]);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &[]);
     let mut sessions = Vec::new();
     for _ in 0..8 {
-        sessions.push(bench.session("ann").await);
+        sessions.push(harness.session("ann").await);
     }
     // Together twenty times what passes without a wait.
     let body = |seq: u64| format!("{seq:0>15000}");
     for seq in 1..=MESSAGES {
-        sessions[0].say(tea, &format!("m{seq}"), &body(seq)).await;
+        sessions[0].send_message(tea, &format!("m{seq}"), &body(seq)).await;
     }
     for session in &mut sessions {
         for seq in 1..=MESSAGES {

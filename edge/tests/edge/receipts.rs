@@ -3,10 +3,10 @@
 use serde_json::{Value, json};
 use wire::ConversationId;
 
-use crate::harness::Bench;
+use crate::harness::Harness;
 use crate::socket::{Client, http};
 
-async fn say(client: &mut Client, conversation: ConversationId, kind: &str, seq: u64) {
+async fn send_receipt(client: &mut Client, conversation: ConversationId, kind: &str, seq: u64) {
     let payload = json!({"kind": kind, "seq": seq});
     client
         .send(json!({"type": "receipt.send", "conversation_id": conversation, "payload": payload}))
@@ -21,23 +21,23 @@ fn told(frame: &Value) -> (&str, &str, u64) {
 
 #[tokio::test]
 async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut ann = bench.session("ann").await;
-    let (mut phone, mut desk) = (bench.session("bob").await, bench.session("bob").await);
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut ann = harness.session("ann").await;
+    let (mut phone, mut desk) = (harness.session("bob").await, harness.session("bob").await);
     for n in 1..=9 {
-        ann.say(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(tea, &format!("m{n}"), "hi").await;
         ann.next_of("message.ack").await;
     }
-    say(&mut phone, tea, "delivered", 9).await;
+    send_receipt(&mut phone, tea, "delivered", 9).await;
     for client in [&mut ann, &mut desk] {
         assert_eq!(told(&client.next_of("receipt").await), ("bob", "delivered", 9));
     }
     // The edge passes on the last of these, and of the other session nothing that is old.
     for seq in 1..=7 {
-        say(&mut phone, tea, "read", seq).await;
+        send_receipt(&mut phone, tea, "read", seq).await;
     }
-    say(&mut desk, tea, "read", 2).await;
+    send_receipt(&mut desk, tea, "read", 2).await;
     for client in [&mut ann, &mut desk] {
         while told(&client.next_of("receipt").await) != ("bob", "read", 7) {}
     }
@@ -48,20 +48,21 @@ async fn members_and_the_users_other_sessions_hear_how_far_somebody_is() {
         next = phone.next().await.unwrap();
     }
     let path = format!("/v1/conversations/{tea}/receipts");
-    let answer = http(bench.edge.local_addr(), "GET", &path, Some(&bench.token("ann")), "").await;
+    let answer =
+        http(harness.edge.local_addr(), "GET", &path, Some(&harness.token("ann")), "").await;
     assert_eq!((answer.status, &answer.body["members"][1]["read_seq"]), (200, &json!(7)));
 }
 
 #[tokio::test]
 async fn a_receipt_that_is_none_is_refused() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &[]);
-    let mut ann = bench.session("ann").await;
-    say(&mut ann, tea, "smelled", 1).await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &[]);
+    let mut ann = harness.session("ann").await;
+    send_receipt(&mut ann, tea, "smelled", 1).await;
     assert_eq!(ann.next_of("error").await["payload"]["code"], "bad_frame");
     let mut elsewhere = tea;
     elsewhere.shard.zone.0 += 1;
-    say(&mut ann, elsewhere, "read", 1).await;
+    send_receipt(&mut ann, elsewhere, "read", 1).await;
     let error = ann.next_of("error").await;
     assert_eq!(error["payload"]["code"], "not_found");
     assert_eq!(error["conversation_id"], json!(elsewhere));
@@ -69,26 +70,26 @@ async fn a_receipt_that_is_none_is_refused() {
 
 #[tokio::test]
 async fn who_does_not_show_what_they_read_is_not_shown_what_others_do() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let edge = bench.edge.local_addr();
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let edge = harness.edge.local_addr();
     let hide = r#"{"settings":{"read_receipts":false}}"#;
-    let hidden = http(edge, "PATCH", "/v1/users/me", Some(&bench.token("bob")), hide).await;
+    let hidden = http(edge, "PATCH", "/v1/users/me", Some(&harness.token("bob")), hide).await;
     assert_eq!(hidden.status, 200, "{hidden:?}");
-    let (mut ann, mut bob) = (bench.session("ann").await, bench.session("bob").await);
-    let mut desk = bench.session("bob").await;
+    let (mut ann, mut bob) = (harness.session("ann").await, harness.session("bob").await);
+    let mut desk = harness.session("bob").await;
     for n in 1..=3 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
-    say(&mut bob, tea, "read", 2).await;
+    send_receipt(&mut bob, tea, "read", 2).await;
     assert_eq!(told(&ann.next_of("receipt").await), ("bob", "delivered", 2));
     while told(&desk.next_of("receipt").await) != ("bob", "read", 2) {}
-    say(&mut ann, tea, "read", 3).await;
+    send_receipt(&mut ann, tea, "read", 3).await;
     assert_eq!(told(&bob.next_of("receipt").await), ("ann", "delivered", 3));
 
     let path = format!("/v1/conversations/{tea}/receipts?seq=1");
     for (who, shown) in [("ann", [true, false]), ("bob", [false, true])] {
-        let page = http(edge, "GET", &path, Some(&bench.token(who)), "").await;
+        let page = http(edge, "GET", &path, Some(&harness.token(who)), "").await;
         let members = page.body["members"].as_array().unwrap();
         let read: Vec<_> = members.iter().map(|member| member.get("read_seq").is_some()).collect();
         assert_eq!(read, shown, "{who}: {}", page.body);
@@ -96,9 +97,9 @@ async fn who_does_not_show_what_they_read_is_not_shown_what_others_do() {
     }
     // From their next receipt on, if they change their mind.
     let show = r#"{"settings":{"read_receipts":true}}"#;
-    http(edge, "PATCH", "/v1/users/me", Some(&bench.token("bob")), show).await;
+    http(edge, "PATCH", "/v1/users/me", Some(&harness.token("bob")), show).await;
     bob.next_of("user.updated").await;
-    let mut again = bench.session("bob").await;
-    say(&mut again, tea, "read", 3).await;
+    let mut again = harness.session("bob").await;
+    send_receipt(&mut again, tea, "read", 3).await;
     while told(&ann.next_of("receipt").await) != ("bob", "read", 3) {}
 }

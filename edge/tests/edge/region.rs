@@ -7,10 +7,10 @@ use hearth_edge::Limits;
 use serde_json::{Value, json};
 use wire::command::Query;
 
-use crate::harness::{Bench, TIMEOUT, until};
-use crate::socket::{Answered, Client, http};
+use crate::harness::{Harness, TIMEOUT, until};
+use crate::socket::{Client, HttpResponse, http};
 
-async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, Answered> {
+async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, HttpResponse> {
     let mut client = Client::open(edge.local_addr(), token).await?;
     assert_eq!(client.next().await.unwrap()["type"], "hello");
     Ok(client)
@@ -18,14 +18,14 @@ async fn open(edge: &hearth_edge::Edge, token: &str) -> Result<Client, Answered>
 
 #[tokio::test]
 async fn a_user_sees_their_devices_and_ends_the_sessions_of_one_at_whatever_edge() {
-    let bench = Bench::start().await;
-    let (other, _mesh) = bench.another_edge().await;
-    let (phone, web) = (bench.token_for("ann", "phone"), bench.token_for("ann", "web"));
-    let mut here = open(&bench.edge, &phone).await.unwrap();
-    let _later = open(&bench.edge, &bench.token_for("ann", "tablet")).await.unwrap();
+    let harness = Harness::start().await;
+    let (other, _mesh) = harness.another_edge().await;
+    let (phone, web) = (harness.token_for("ann", "phone"), harness.token_for("ann", "web"));
+    let mut here = open(&harness.edge, &phone).await.unwrap();
+    let _later = open(&harness.edge, &harness.token_for("ann", "tablet")).await.unwrap();
     let mut there = open(&other, &phone).await.unwrap();
     let mut stays = open(&other, &web).await.unwrap();
-    let mut of_bob = open(&other, &bench.token_for("bob", "phone")).await.unwrap();
+    let mut of_bob = open(&other, &harness.token_for("bob", "phone")).await.unwrap();
     let devices = || async {
         let answer = http(other.local_addr(), "GET", "/v1/devices", Some(&web), "").await;
         assert_eq!(answer.status, 200, "{answer:?}");
@@ -57,23 +57,23 @@ async fn a_user_sees_their_devices_and_ends_the_sessions_of_one_at_whatever_edge
 
 #[tokio::test]
 async fn a_user_has_no_more_sessions_at_two_edges_than_at_one() {
-    let bench = Bench::start().await;
-    let (other, _mesh) = bench.another_edge().await;
+    let harness = Harness::start().await;
+    let (other, _mesh) = harness.another_edge().await;
     until("both edges know each other", || {
-        bench.edge.status().edges.min(other.status().edges) == 2
+        harness.edge.status().edges.min(other.status().edges) == 2
     })
     .await;
-    let token = bench.token_for("ann", "phone");
+    let token = harness.token_for("ann", "phone");
     let mut sessions = Vec::new();
     for n in 0..10 {
-        let edge = if n % 2 == 0 { &bench.edge } else { &other };
+        let edge = if n % 2 == 0 { &harness.edge } else { &other };
         sessions.push(open(edge, &token).await.unwrap());
     }
-    for edge in [&bench.edge, &other] {
+    for edge in [&harness.edge, &other] {
         let refused = open(edge, &token).await.err().expect("an eleventh phone");
         assert_eq!((refused.status, &refused.body["code"]), (429, &json!("rate_limited")));
     }
-    open(&other, &bench.token_for("ann", "web")).await.expect("another type of device");
+    open(&other, &harness.token_for("ann", "web")).await.expect("another type of device");
     // A session that has ended makes room, also at the other edge.
     drop(sessions.remove(0));
     let again = async {
@@ -89,7 +89,7 @@ async fn a_user_has_no_more_sessions_at_two_edges_than_at_one() {
 async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once() {
     const USERS: usize = 200;
     // All of them come from one address.
-    let bench = Bench::with(Limits {
+    let harness = Harness::with(Limits {
         strangers_per_minute: 10_000,
         connections_per_address: 10_000,
         ..Limits::default()
@@ -97,13 +97,13 @@ async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once()
     .await;
     let names: Vec<String> = (0..USERS).map(|n| format!("u{n}")).collect();
     let members: Vec<&str> = names.iter().map(String::as_str).collect();
-    let tea = bench.group("ann", &members);
+    let tea = harness.group("ann", &members);
     for n in 1..=30 {
-        bench.say("ann", tea, &format!("m{n}"), "missed by all");
+        harness.send_message("ann", tea, &format!("m{n}"), "missed by all");
     }
     let come_back = |n: usize| {
-        let token = bench.token(&names[n % USERS]);
-        let edge = bench.edge.clone();
+        let token = harness.token(&names[n % USERS]);
+        let edge = harness.edge.clone();
         async move {
             let mut client = open(&edge, &token).await.unwrap();
             // Each has read a little more or less.
@@ -120,31 +120,31 @@ async fn two_thousand_sessions_that_come_back_read_the_missing_page_about_once()
     }
     assert_eq!(sessions.len(), 2_000);
     let pages = |query: &&Query| matches!(query, Query::History { .. } | Query::Changes { .. });
-    let read = bench.owner.homes().queries.iter().filter(pages).count();
+    let read = harness.owner.homes().queries.iter().filter(pages).count();
     println!("{read} pages were read for 2,000 sessions");
     assert!(read <= 20, "{read} pages were read");
 }
 
 #[tokio::test]
 async fn an_edge_whose_region_has_no_redis_any_more_serves_as_before() {
-    let bench = Bench::start().await;
+    let harness = Harness::start().await;
     let nobody = std::collections::BTreeMap::from([(
         wire::ZoneId(1),
         region_cache::RedisOptions { servers: vec!["127.0.0.1:1".into()], ..Default::default() },
     )]);
     let away = region_cache::Regional::in_process().with_redis(wire::RegionId(1), nobody).unwrap();
-    let (edge, _mesh) = bench.another_edge_with(&away).await;
-    let tea = bench.group("ann", &["bob"]);
-    let (ann, bob) = (bench.token_for("ann", "phone"), bench.token("bob"));
+    let (edge, _mesh) = harness.another_edge_with(&away).await;
+    let tea = harness.group("ann", &["bob"]);
+    let (ann, bob) = (harness.token_for("ann", "phone"), harness.token("bob"));
     let (mut ann, mut bob) = (open(&edge, &ann).await.unwrap(), open(&edge, &bob).await.unwrap());
     for n in 1..=20 {
-        ann.say(tea, &format!("m{n}"), "hi").await;
+        ann.send_message(tea, &format!("m{n}"), "hi").await;
         assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], n);
         assert_eq!(bob.next_of("message.new").await["payload"]["seq"], n);
     }
     bob.sync(tea, 5).await;
     assert_eq!(bob.synced().await.0, (6..=20).collect::<Vec<_>>());
-    let token = bench.token("ann");
+    let token = harness.token("ann");
     let devices = http(edge.local_addr(), "GET", "/v1/devices", Some(&token), "").await;
     let why: &Value = &devices.body["code"];
     assert_eq!((devices.status, why), (503, &json!("overloaded")));

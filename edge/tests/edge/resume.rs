@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use wire::ConversationId;
 use wire::command::UserCommand;
 
-use crate::harness::{Bench, now_ms};
+use crate::harness::{Harness, now_ms};
 use crate::socket::Client;
 
 /// A session, and its ticket.
-async fn open(bench: &Bench, edge: &Edge, user: &str) -> (Client, Value) {
-    let mut client = Client::open(edge.local_addr(), &bench.token(user)).await.unwrap();
+async fn open(harness: &Harness, edge: &Edge, user: &str) -> (Client, Value) {
+    let mut client = Client::open(edge.local_addr(), &harness.token(user)).await.unwrap();
     let hello = client.next().await.unwrap();
     (client, hello["payload"]["resume"].clone())
 }
@@ -33,23 +33,23 @@ async fn refused(client: &mut Client) -> Value {
 
 #[tokio::test]
 async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
-    let bench = Bench::start().await;
-    let other = bench.edge_elsewhere().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut old, ticket) = open(&bench, &bench.edge, "bob").await;
+    let harness = Harness::start().await;
+    let other = harness.edge_elsewhere().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut old, ticket) = open(&harness, &harness.edge, "bob").await;
     for n in 1..=3 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
         assert_eq!(old.next_of("message.new").await["payload"]["seq"], n);
     }
-    bench.say("ann", tea, "m4", "while the phone is between two networks");
-    let (mut new, next) = open(&bench, &other.edge, "bob").await;
+    harness.send_message("ann", tea, "m4", "while the phone is between two networks");
+    let (mut new, next) = open(&harness, &other.edge, "bob").await;
     // It has message 3, which is change 4. More is said in the moment before the edge knows that.
     for n in 5..=40 {
-        bench.say("ann", tea, &format!("m{n}"), "hi");
+        harness.send_message("ann", tea, &format!("m{n}"), "hi");
     }
     new.send(resume(&ticket, tea, 4)).await;
     assert_eq!(old.closed().await, Some(4003));
-    bench.say("ann", tea, "m41", "live");
+    harness.send_message("ann", tea, "m41", "live");
     let (mut seqs, done) = new.synced().await;
     let head = &done["payload"]["heads"][tea.to_string()];
     assert!(done["re"] == "r" && head.as_u64() >= Some(40), "{done}");
@@ -59,12 +59,12 @@ async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
     assert_eq!(seqs, (4..=41).collect::<Vec<_>>());
 
     // The ticket is used, here and there; the next one is good.
-    for edge in [&bench.edge, &other.edge] {
-        let (mut again, _) = open(&bench, edge, "bob").await;
+    for edge in [&harness.edge, &other.edge] {
+        let (mut again, _) = open(&harness, edge, "bob").await;
         again.send(resume(&ticket, tea, 4)).await;
         assert_eq!(refused(&mut again).await, "resume_invalid");
     }
-    let (mut back, _) = open(&bench, &bench.edge, "bob").await;
+    let (mut back, _) = open(&harness, &harness.edge, "bob").await;
     back.send(resume(&next, tea, 42)).await;
     assert_eq!(new.closed().await, Some(4003));
     assert_eq!(back.synced().await.0, Vec::<u64>::new());
@@ -72,34 +72,34 @@ async fn a_phone_goes_on_at_another_edge_and_its_old_session_ends() {
 
 #[tokio::test]
 async fn a_ticket_of_an_edge_that_is_gone_is_taken_once_by_another() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let other = bench.edge_elsewhere().await;
-    let (_old, ticket) = open(&bench, &other.edge, "bob").await;
-    bench.say("ann", tea, "m1", "hi");
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let other = harness.edge_elsewhere().await;
+    let (_old, ticket) = open(&harness, &other.edge, "bob").await;
+    harness.send_message("ann", tea, "m1", "hi");
     other.crash();
-    let (mut new, _) = open(&bench, &bench.edge, "bob").await;
+    let (mut new, _) = open(&harness, &harness.edge, "bob").await;
     new.send(resume(&ticket, tea, 1)).await;
     assert_eq!(new.synced().await.0, [1]);
-    let (mut again, _) = open(&bench, &bench.edge, "bob").await;
+    let (mut again, _) = open(&harness, &harness.edge, "bob").await;
     again.send(resume(&ticket, tea, 1)).await;
     assert_eq!(refused(&mut again).await, "resume_invalid");
 }
 
 #[tokio::test]
 async fn a_ticket_of_another_user_or_none_at_all_leaves_the_session_as_a_new_one() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (_ann, anns) = open(&bench, &bench.edge, "ann").await;
-    bench.say("ann", tea, "m1", "hi");
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (_ann, anns) = open(&harness, &harness.edge, "ann").await;
+    harness.send_message("ann", tea, "m1", "hi");
     for ticket in [anns, json!("rsm_7kq2"), json!("")] {
-        let (mut bob, _) = open(&bench, &bench.edge, "bob").await;
+        let (mut bob, _) = open(&harness, &harness.edge, "bob").await;
         bob.send(resume(&ticket, tea, 1)).await;
         assert_eq!(refused(&mut bob).await, "resume_invalid");
         bob.sync(tea, 0).await;
         assert_eq!(bob.synced().await.0, [1]);
     }
-    let (mut late, ticket) = open(&bench, &bench.edge, "bob").await;
+    let (mut late, ticket) = open(&harness, &harness.edge, "bob").await;
     late.send(json!({"type": "ping"})).await;
     late.next_of("pong").await;
     late.send(resume(&ticket, tea, 1)).await;
@@ -108,19 +108,19 @@ async fn a_ticket_of_another_user_or_none_at_all_leaves_the_session_as_a_new_one
 
 #[tokio::test]
 async fn a_session_outlives_its_token_when_it_is_shown_another_one_of_its_user() {
-    let bench = Bench::with(Limits::default()).await;
-    let edge = bench.edge.local_addr();
-    let short = || bench.token_of("demo", "ann", 3);
+    let harness = Harness::with(Limits::default()).await;
+    let edge = harness.edge.local_addr();
+    let short = || harness.token_of("demo", "ann", 3);
     let ends_ms = now_ms() + 3_000;
     let mut renewed = Client::open(edge, &short()).await.unwrap();
     let mut left_alone = Client::open(edge, &short()).await.unwrap();
     let renew =
         |token: String| json!({"id": "t", "type": "token.renew", "payload": {"token": token}});
-    for wrong in [bench.token("bob"), "a.b.c".to_owned()] {
+    for wrong in [harness.token("bob"), "a.b.c".to_owned()] {
         renewed.send(renew(wrong)).await;
         assert_eq!(renewed.next_of("error").await["payload"]["code"], "unauthenticated");
     }
-    renewed.send(renew(bench.token("ann"))).await;
+    renewed.send(renew(harness.token("ann"))).await;
     let answer = renewed.next_of("token.renewed").await;
     assert!(answer["payload"]["expires_at_ms"].as_u64().unwrap() > ends_ms + 60_000);
     assert_eq!(left_alone.closed().await, Some(4001));
@@ -132,28 +132,28 @@ async fn a_session_outlives_its_token_when_it_is_shown_another_one_of_its_user()
 
 #[tokio::test]
 async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_not() {
-    let bench = Bench::start().await;
-    let other = bench.edge_elsewhere().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (mut phone, mut ticket) = open(&bench, &bench.edge, "bob").await;
+    let harness = Harness::start().await;
+    let other = harness.edge_elsewhere().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (mut phone, mut ticket) = open(&harness, &harness.edge, "bob").await;
     let set = |state: &str| json!({"type": "presence.set", "payload": {"state": state}});
     let watch = |user: &str| json!({"type": "presence.watch", "payload": {"user_ids": [user]}});
     phone.send_together([set("invisible"), watch("ann")]).await;
     phone.next_of("presence").await;
-    let (mut ann, _) = open(&bench, &bench.edge, "ann").await;
+    let (mut ann, _) = open(&harness, &harness.edge, "ann").await;
     let sees = async |client: &mut Client, state: &str| {
         while client.next_of("presence").await["payload"]["state"] != state {}
     };
-    for (edge, state, stays_open) in [(&other.edge, "dnd", true), (&bench.edge, "away", false)] {
+    for (edge, state, stays_open) in [(&other.edge, "dnd", true), (&harness.edge, "away", false)] {
         let _old = stays_open.then_some(phone);
         let used = ticket;
-        (phone, ticket) = open(&bench, edge, "bob").await;
+        (phone, ticket) = open(&harness, edge, "bob").await;
         phone.send(resume(&used, tea, 1)).await;
         ann.send(set(state)).await;
         sees(&mut phone, state).await;
     }
     // A phone that had become visible would count for more than this device.
-    let (mut desk, _) = open(&bench, &bench.edge, "bob").await;
+    let (mut desk, _) = open(&harness, &harness.edge, "bob").await;
     desk.send(set("away")).await;
     ann.send(watch("bob")).await;
     sees(&mut ann, "away").await;
@@ -161,19 +161,19 @@ async fn state_and_watches_of_a_device_go_on_whether_its_old_session_is_open_or_
 
 #[tokio::test]
 async fn a_member_who_was_removed_and_added_again_while_away_misses_neither_and_goes_on() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let (_, ticket) = open(&bench, &bench.edge, "bob").await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let (_, ticket) = open(&harness, &harness.edge, "bob").await;
     let bob = || vec![wire::UserId::new("bob").unwrap()];
     for (add, remove) in [(vec![], bob()), (bob(), vec![])] {
-        bench.elsewhere("ann", tea, UserCommand::ChangeMembers { add, remove, roles: vec![] });
+        harness.elsewhere("ann", tea, UserCommand::ChangeMembers { add, remove, roles: vec![] });
     }
-    bench.say("ann", tea, "m1", "welcome back");
-    let (mut back, _) = open(&bench, &bench.edge, "bob").await;
+    harness.send_message("ann", tea, "m1", "welcome back");
+    let (mut back, _) = open(&harness, &harness.edge, "bob").await;
     back.send(resume(&ticket, tea, 1)).await;
     for kind in ["conversation.left", "conversation.joined", "message.new", "sync.done"] {
         assert_eq!(back.next().await.unwrap()["type"], kind);
     }
-    bench.say("ann", tea, "m2", "live");
+    harness.send_message("ann", tea, "m2", "live");
     assert_eq!(back.next_of("message.new").await["payload"]["seq"], 2);
 }

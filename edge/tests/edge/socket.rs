@@ -23,7 +23,7 @@ pub(crate) struct Client {
 
 /// An answer of HTTP.
 #[derive(Debug)]
-pub(crate) struct Answered {
+pub(crate) struct HttpResponse {
     pub(crate) status: u16,
     pub(crate) head: String,
     pub(crate) body: Value,
@@ -32,14 +32,14 @@ pub(crate) struct Answered {
 }
 
 impl Client {
-    pub(crate) async fn open(edge: SocketAddr, token: &str) -> Result<Self, Answered> {
+    pub(crate) async fn open(edge: SocketAddr, token: &str) -> Result<Self, HttpResponse> {
         Self::open_with(edge, &[("authorization", &format!("Bearer {token}"))]).await
     }
 
     pub(crate) async fn open_with(
         edge: SocketAddr,
         headers: &[(&'static str, &str)],
-    ) -> Result<Self, Answered> {
+    ) -> Result<Self, HttpResponse> {
         Self::open_over(OsNet.connect(edge).await.unwrap(), headers).await
     }
 
@@ -47,7 +47,7 @@ impl Client {
     pub(crate) async fn open_over(
         stream: net::Stream,
         headers: &[(&'static str, &str)],
-    ) -> Result<Self, Answered> {
+    ) -> Result<Self, HttpResponse> {
         let mut request = "ws://edge/v1/stream".into_client_request().unwrap();
         for (name, value) in headers {
             request.headers_mut().append(*name, value.parse().unwrap());
@@ -58,7 +58,7 @@ impl Client {
                 let protocol = protocol.map(|value| value.to_str().unwrap().to_owned());
                 Ok(Self { stream, protocol, passed: VecDeque::new() })
             }
-            Err(Error::Http(response)) => Err(Answered {
+            Err(Error::Http(response)) => Err(HttpResponse {
                 status: response.status().as_u16(),
                 head: format!("{:?}", response.headers()),
                 body: serde_json::from_slice(response.body().as_deref().unwrap_or_default())
@@ -81,7 +81,12 @@ impl Client {
         self.stream.flush().await.unwrap();
     }
 
-    pub(crate) async fn say(&mut self, conversation: ConversationId, name: &str, body: &str) {
+    pub(crate) async fn send_message(
+        &mut self,
+        conversation: ConversationId,
+        name: &str,
+        body: &str,
+    ) {
         self.send(json!({"id": name, "type": "message.send", "conversation_id": conversation, "client_msg_id": name,
                          "payload": {"body": body}}))
             .await;
@@ -169,7 +174,7 @@ pub(crate) async fn http(
     path: &str,
     token: Option<&str>,
     body: &str,
-) -> Answered {
+) -> HttpResponse {
     let authorization =
         token.map(|token| format!("authorization: Bearer {token}\r\n")).unwrap_or_default();
     let length = body.len();
@@ -180,7 +185,7 @@ pub(crate) async fn http(
 }
 
 /// Any bytes, and the answer to them.
-pub(crate) async fn raw(edge: SocketAddr, bytes: &[u8]) -> Answered {
+pub(crate) async fn raw(edge: SocketAddr, bytes: &[u8]) -> HttpResponse {
     let mut tcp = OsNet.connect(edge).await.unwrap();
     tcp.write_all(bytes).await.unwrap();
     let mut answer = Vec::new();
@@ -192,5 +197,5 @@ pub(crate) async fn raw(edge: SocketAddr, bytes: &[u8]) -> Answered {
     let (head, body) = answer.split_once("\r\n\r\n").unwrap_or((&answer, ""));
     let status = head.split(' ').nth(1).and_then(|status| status.parse().ok()).unwrap_or(0);
     let (head, text) = (head.to_owned(), body.to_owned());
-    Answered { status, head, body: serde_json::from_str(&text).unwrap_or_default(), text }
+    HttpResponse { status, head, body: serde_json::from_str(&text).unwrap_or_default(), text }
 }

@@ -14,7 +14,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio_rustls::TlsConnector;
 use tokio_rustls::client::TlsStream;
 
-use crate::harness::{Bench, TIMEOUT, until};
+use crate::harness::{Harness, TIMEOUT, until};
 use crate::socket::Client;
 
 const NAME: &str = "edge.example.org";
@@ -77,9 +77,9 @@ async fn ask(edge: SocketAddr, config: &Arc<ClientConfig>) -> Option<HandshakeKi
     stream.get_ref().1.handshake_kind()
 }
 
-async fn session(bench: &Bench, config: &Arc<ClientConfig>, user: &str) -> Client {
-    let stream = connect(bench.edge.local_addr(), config).await.unwrap();
-    let token = format!("Bearer {}", bench.token(user));
+async fn session(harness: &Harness, config: &Arc<ClientConfig>, user: &str) -> Client {
+    let stream = connect(harness.edge.local_addr(), config).await.unwrap();
+    let token = format!("Bearer {}", harness.token(user));
     let headers = [("authorization", token.as_str())];
     let mut client = Client::open_over(net::Stream::boxed(stream), &headers).await.unwrap();
     assert_eq!(client.next().await.unwrap()["type"], "hello");
@@ -89,13 +89,13 @@ async fn session(bench: &Bench, config: &Arc<ClientConfig>, user: &str) -> Clien
 #[tokio::test]
 async fn users_talk_over_both_versions_and_large_answers_arrive_whole() {
     let certificate = Certificate::new();
-    let bench = Bench::serving(Limits::default(), Some(certificate.tls(None))).await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut ann = session(&bench, &certificate.client(&version::TLS13), "ann").await;
-    let mut bob = session(&bench, &certificate.client(&version::TLS12), "bob").await;
+    let harness = Harness::serving(Limits::default(), Some(certificate.tls(None))).await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut ann = session(&harness, &certificate.client(&version::TLS13), "ann").await;
+    let mut bob = session(&harness, &certificate.client(&version::TLS12), "bob").await;
     let body = "x".repeat(16_000);
     for n in 0..60 {
-        ann.say(tea, &format!("m{n}"), &body).await;
+        ann.send_message(tea, &format!("m{n}"), &body).await;
         assert_eq!(ann.next_of("message.ack").await["payload"]["seq"], n + 1);
     }
     for n in 0..60 {
@@ -117,20 +117,20 @@ async fn one_who_did_not_read_for_a_while_gets_all_of_it_to_the_last_byte() {
         outbox_events: 10_000,
         ..Limits::default()
     };
-    let bench = Bench::serving(limits, Some(certificate.tls(None))).await;
-    let tea = bench.group("ann", &["bob"]);
+    let harness = Harness::serving(limits, Some(certificate.tls(None))).await;
+    let tea = harness.group("ann", &["bob"]);
     let socket = tokio::net::TcpSocket::new_v4().unwrap();
     socket.set_recv_buffer_size(4 * 1024).unwrap();
-    let tcp = socket.connect(bench.edge.local_addr()).await.unwrap();
+    let tcp = socket.connect(harness.edge.local_addr()).await.unwrap();
     let stream = secure(tcp.into(), &certificate.client(&version::TLS13)).await.unwrap();
-    let token = format!("Bearer {}", bench.token("bob"));
+    let token = format!("Bearer {}", harness.token("bob"));
     let headers = [("authorization", token.as_str())];
     let mut bob = Client::open_over(net::Stream::boxed(stream), &headers).await.unwrap();
     assert_eq!(bob.next().await.unwrap()["type"], "hello");
     let body = "x".repeat(16_000);
     // More than the kernel keeps for a socket.
     for n in 0..600 {
-        bench.say("ann", tea, &format!("m{n}"), &body);
+        harness.send_message("ann", tea, &format!("m{n}"), &body);
     }
     tokio::time::sleep(Duration::from_millis(500)).await;
     for n in 0..600 {
@@ -142,10 +142,10 @@ async fn one_who_did_not_read_for_a_while_gets_all_of_it_to_the_last_byte() {
 async fn a_client_returns_with_a_ticket_to_any_edge_that_has_the_secret() {
     let certificate = Certificate::new();
     let both = format!("{NEXT_SECRET}\n{SECRET}\n");
-    let first = Bench::serving(Limits::default(), Some(certificate.tls(Some(SECRET)))).await;
-    let second = Bench::serving(Limits::default(), Some(certificate.tls(Some(&both)))).await;
-    let alone = Bench::serving(Limits::default(), Some(certificate.tls(None))).await;
-    let [first, second, alone] = [&first, &second, &alone].map(|bench| bench.edge.local_addr());
+    let first = Harness::serving(Limits::default(), Some(certificate.tls(Some(SECRET)))).await;
+    let second = Harness::serving(Limits::default(), Some(certificate.tls(Some(&both)))).await;
+    let alone = Harness::serving(Limits::default(), Some(certificate.tls(None))).await;
+    let [first, second, alone] = [&first, &second, &alone].map(|harness| harness.edge.local_addr());
     for only in [&version::TLS13, &version::TLS12] {
         let client = certificate.client(only);
         assert_eq!(ask(first, &client).await, Some(HandshakeKind::Full));
@@ -164,10 +164,10 @@ async fn a_client_returns_with_a_ticket_to_any_edge_that_has_the_secret() {
 #[tokio::test]
 async fn another_certificate_is_shown_to_the_next_clients_and_cuts_nobody_off() {
     let (old, new) = (Certificate::new(), Certificate::new());
-    let bench = Bench::serving(Limits::default(), Some(old.tls(None))).await;
-    let edge = bench.edge.local_addr();
-    let mut ann = session(&bench, &old.client(&version::TLS13), "ann").await;
-    bench.edge.renew(new.tls(None));
+    let harness = Harness::serving(Limits::default(), Some(old.tls(None))).await;
+    let edge = harness.edge.local_addr();
+    let mut ann = session(&harness, &old.client(&version::TLS13), "ann").await;
+    harness.edge.renew(new.tls(None));
     assert_eq!(ask(edge, &new.client(&version::TLS13)).await, Some(HandshakeKind::Full));
     assert!(connect(edge, &old.client(&version::TLS13)).await.is_err());
     ann.send(json!({"type": "ping", "id": "p"})).await;
@@ -179,8 +179,8 @@ async fn whoever_speaks_no_tls_or_stalls_in_the_handshake_is_let_go_and_keeps_no
     let certificate = Certificate::new();
     let limits =
         Limits { http_connections: 4, http_head: Duration::from_millis(500), ..Limits::default() };
-    let bench = Bench::serving(limits, Some(certificate.tls(None))).await;
-    let edge = bench.edge.local_addr();
+    let harness = Harness::serving(limits, Some(certificate.tls(None))).await;
+    let edge = harness.edge.local_addr();
     let mut plain = OsNet.connect(edge).await.unwrap();
     plain.write_all(b"GET /nowhere HTTP/1.1\r\nhost: x\r\n\r\n").await.unwrap();
     let mut rest = Vec::new();
@@ -201,9 +201,9 @@ async fn whoever_speaks_no_tls_or_stalls_in_the_handshake_is_let_go_and_keeps_no
     let client = certificate.client(&version::TLS13);
     let mut sessions = Vec::new();
     for _ in 0..8 {
-        sessions.push(session(&bench, &client, "ann").await);
+        sessions.push(session(&harness, &client, "ann").await);
     }
-    until("all are there", || bench.edge.status().sessions == 8).await;
+    until("all are there", || harness.edge.status().sessions == 8).await;
 }
 
 #[test]

@@ -10,7 +10,7 @@ use anyhow::Context as _;
 use auth::{DevIssuer, StreamKey, Verifier, VerifierOptions};
 use consumer::Consumers;
 use core_region::{Core, CoreOptions, InboxNotifier};
-use edge::{Edge, EdgeOptions, Site};
+use edge::{Edge, EdgeContext, EdgeOptions};
 use mesh::{Identity, Mesh, MeshCa, MeshOptions};
 use net::Net as _;
 use region_cache::Regional;
@@ -200,7 +200,8 @@ async fn assemble(
             material.urls().insert(node.clone(), public_url.clone());
             let lookup = Arc::clone(material);
             let edges = Arc::new(move || lookup.edges_open());
-            let site = Site { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
+            let context =
+                EdgeContext { node: node.clone(), world, mesh: mesh.clone(), listener, edges };
             let options = EdgeOptions {
                 fetch: None,
                 web: Default::default(),
@@ -213,7 +214,7 @@ async fn assemble(
                 regional: material.regional.get(&node.region).cloned().unwrap_or_default(),
                 limits: edge::Limits::default(),
             };
-            Part::Edge(Edge::start(site, options)?)
+            Part::Edge(Edge::start(context, options)?)
         }
     };
     Ok(Running { mesh, part })

@@ -3,7 +3,7 @@
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use edge::{Proxies, ProxiesTell};
+use edge::{Proxies, ProxyHeader};
 use ipnet::IpNet;
 use serde::{Deserialize, Deserializer};
 
@@ -40,11 +40,11 @@ pub(crate) enum Tell {
 impl EdgeSection {
     pub(super) fn proxies(&self) -> Proxies {
         let networks = self.proxies.iter().map(|network| network.0).collect();
-        let tell = match self.proxies_tell {
-            Tell::ProxyV2 => ProxiesTell::ProxyV2,
-            Tell::XForwardedFor => ProxiesTell::ForwardedFor,
+        let header = match self.proxies_tell {
+            Tell::ProxyV2 => ProxyHeader::ProxyV2,
+            Tell::XForwardedFor => ProxyHeader::ForwardedFor,
         };
-        Proxies { networks, tell }
+        Proxies { networks, header }
     }
 }
 

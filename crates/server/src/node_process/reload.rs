@@ -90,8 +90,8 @@ impl Process {
         self.tell_of_mesh();
         let mut taken = vec![format!("{file}: {} tenants", world.tenants.len())];
         if let (Part::Edge(edge), Some(verifier)) = (&node.part, verifier) {
-            edge.take_tenants(&world);
-            edge.believe(Arc::new(verifier));
+            edge.set_tenant_limits(&world);
+            edge.set_verifier(Arc::new(verifier));
             let providers = world.tenants.iter().flat_map(|tenant| &tenant.providers).count();
             taken.push(format!("{file}: the keys of {providers} identity providers"));
         }

@@ -40,9 +40,9 @@ struct Cursor {
 impl Cursor {
     /// Returns the position if it has not been sent yet.
     fn take(&mut self) -> Option<u64> {
-        let updates = (self.highest > self.sent).then_some(self.highest);
+        let unsent = (self.highest > self.sent).then_some(self.highest);
         self.sent = self.highest;
-        updates
+        unsent
     }
 }
 

@@ -16,7 +16,7 @@ use tasks::clock::unix_ms;
 use wire::client::request::PresenceChoice;
 
 use super::{Next, Reader, cursor};
-use crate::extract::UserWithParams;
+use crate::extract::UserQuery;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
@@ -35,9 +35,7 @@ pub(crate) struct EventsParams {
 
 pub(crate) async fn events(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: EventsParams { device_id, presence } }: UserWithParams<
-        EventsParams,
-    >,
+    UserQuery(user, EventsParams { device_id, presence }): UserQuery<EventsParams>,
     headers: HeaderMap,
 ) -> Result<Response, Refused> {
     let last = headers.get(LAST_EVENT_ID).filter(|last| !last.is_empty());

@@ -41,8 +41,8 @@ pub(super) async fn since(
         }
     }
     let read = |(id, (ver, ts_ms)): (ConversationId, (u64, u64))| async move {
-        let asked = changes(shared, id, ver.saturating_sub(1), 1);
-        let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, asked).await
+        let query = changes(shared, id, ver.saturating_sub(1), 1);
+        let Ok(Ok(mut page)) = tokio::time::timeout(shared.env.limits.hello_wait, query).await
         else {
             return Some((id, None));
         };

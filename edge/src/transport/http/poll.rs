@@ -15,7 +15,7 @@ use wire::client::http::PollResponse;
 use wire::client::request::PresenceChoice;
 
 use super::{Next, Reader, cursor};
-use crate::extract::UserWithParams;
+use crate::extract::UserQuery;
 use crate::problem::Refused;
 use crate::shared::Shared;
 
@@ -41,7 +41,7 @@ pub(crate) struct PollParams {
 
 pub(crate) async fn poll(
     State(shared): State<Arc<Shared>>,
-    UserWithParams { user, parameters: PollParams { cursor, wait_ms, device_id, presence } }: UserWithParams<PollParams>,
+    UserQuery(user, PollParams { cursor, wait_ms, device_id, presence }): UserQuery<PollParams>,
 ) -> Result<([(http::HeaderName, HeaderValue); 1], JsonResponse<PollResponse>), Refused> {
     let wait_ms = wait_ms.unwrap_or(WAIT_MS_DEFAULT);
     if wait_ms > WAIT_MS_MAX {

@@ -26,7 +26,7 @@ const FRAMES_PER_POLL: usize = 64;
 /// Small queued frames are coalesced into writes of up to this size.
 const COALESCE_BYTES: usize = 16 * 1024;
 /// The number of queued responses at which reading from the client pauses.
-const ANSWERS_MAX: usize = 128;
+const RESPONSES_MAX: usize = 128;
 
 /// Why a session ended.
 #[derive(Debug, PartialEq, Eq)]
@@ -209,7 +209,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// Ready when the queued responses have been written or the close timeout passes. This sends
     /// pending acks before the close frame.
     fn poll_responses_flushed(&mut self, cx: &mut Context<'_>) -> Poll<()> {
-        if self.session.outbox.answers() == 0 {
+        if self.session.outbox.responses() == 0 {
             return Poll::Ready(());
         }
         let timer = || Box::pin(tokio::time::sleep(super::CLOSE_TIMEOUT));
@@ -220,7 +220,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> Pump<'_, S> {
     /// pending. Responses wake this task.
     fn may_read(&self) -> bool {
         self.session.requests() < self.shared.env.limits.requests_per_session
-            && self.session.outbox.answers() < ANSWERS_MAX
+            && self.session.outbox.responses() < RESPONSES_MAX
     }
 
     fn handle(&mut self, incoming: Incoming) -> Option<End> {

@@ -3,7 +3,7 @@
 use std::net::{IpAddr, Ipv4Addr};
 
 use edge::fuzzing::{forwarded_for, handshake, parameters, token};
-use edge::{Proxies, ProxiesTell};
+use edge::{Proxies, ProxyHeader};
 use http::{HeaderName, HeaderValue, Request, Uri};
 use serde::Deserialize;
 
@@ -46,7 +46,7 @@ fuzz!(SEEDS, |input| {
     let headers = request.headers();
     assert!(token(headers).is_none_or(|token| !token.contains(',') || token.len() < input.len()));
     let network = "10.0.0.0/8".parse().expect("a network");
-    let proxies = Proxies { networks: vec![network], tell: ProxiesTell::ForwardedFor };
+    let proxies = Proxies { networks: vec![network], header: ProxyHeader::ForwardedFor };
     let proxy = IpAddr::from(Ipv4Addr::new(10, 0, 0, 1));
     let client = forwarded_for(&proxies, proxy, headers);
     assert!(client.is_some() || headers.contains_key("x-forwarded-for"));

@@ -7,8 +7,8 @@ use net::{Net, OsNet};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, AsyncWriteExt, BufReader, ReadHalf};
 
-use crate::harness::{Bench, TIMEOUT};
-use crate::socket::{Answered, http};
+use crate::harness::{Harness, TIMEOUT};
+use crate::socket::{HttpResponse, http};
 
 /// A stream of server-sent events.
 struct Events {
@@ -78,32 +78,32 @@ impl Events {
     }
 }
 
-async fn poll(edge: &Edge, token: &str, query: &str) -> Answered {
+async fn poll(edge: &Edge, token: &str, query: &str) -> HttpResponse {
     http(edge.local_addr(), "GET", &format!("/v1/poll?{query}"), Some(token), "").await
 }
 
-fn seqs(answer: &Answered) -> Vec<u64> {
+fn seqs(answer: &HttpResponse) -> Vec<u64> {
     let events = answer.body["events"].as_array().unwrap_or_else(|| panic!("{answer:?}"));
     events.iter().map(|event| event["payload"]["seq"].as_u64().unwrap()).collect()
 }
 
 #[tokio::test]
 async fn events_go_on_at_another_edge_from_the_last_one_that_came() {
-    let bench = Bench::start().await;
-    let other = bench.edge_elsewhere().await;
-    let (tea, quiet) = (bench.group("ann", &["bob"]), bench.group("ann", &["bob"]));
-    let token = bench.token("bob");
+    let harness = Harness::start().await;
+    let other = harness.edge_elsewhere().await;
+    let (tea, quiet) = (harness.group("ann", &["bob"]), harness.group("ann", &["bob"]));
+    let token = harness.token("bob");
     for n in 1..=3 {
-        bench.say("ann", tea, &format!("m{n}"), "before bob comes");
+        harness.send_message("ann", tea, &format!("m{n}"), "before bob comes");
     }
-    let mut events = Events::open(bench.edge.local_addr(), &token, None).await;
+    let mut events = Events::open(harness.edge.local_addr(), &token, None).await;
     assert_eq!(events.next().await["type"], "hello");
-    let edges = [&other.edge, &bench.edge];
+    let edges = [&other.edge, &harness.edge];
     let mut all = Vec::new();
     for round in 0..6_u64 {
         for n in 0..10 {
             let seq = 4 + round * 10 + n;
-            bench.say("ann", tea, &format!("m{seq}"), "hi");
+            harness.send_message("ann", tea, &format!("m{seq}"), "hi");
         }
         // It leaves in the middle, wherever that is.
         all.extend(events.seqs(4 + round * 10 + round).await);
@@ -112,41 +112,41 @@ async fn events_go_on_at_another_edge_from_the_last_one_that_came() {
     }
     all.extend(events.seqs(63).await);
     assert_eq!(all, (4..=63).collect::<Vec<_>>());
-    bench.say("ann", quiet, "q1", "the first here");
+    harness.send_message("ann", quiet, "q1", "the first here");
     let first = events.next().await;
     assert_eq!((&first["conversation_id"], &first["payload"]["seq"]), (&json!(quiet), &json!(1)));
 }
 
 #[tokio::test]
 async fn white_space_in_meta_does_not_break_the_lines_of_an_event() {
-    let bench = Bench::start().await;
-    let tea = bench.group("ann", &["bob"]);
-    let mut events = Events::open(bench.edge.local_addr(), &bench.token("bob"), None).await;
+    let harness = Harness::start().await;
+    let tea = harness.group("ann", &["bob"]);
+    let mut events = Events::open(harness.edge.local_addr(), &harness.token("bob"), None).await;
     assert_eq!(events.next().await["type"], "hello");
     let post = format!(
         "{{\"meta\":{{\"a\":\r\n1}},\"body\":\"hi\",\"conversation_id\":\"{tea}\",\"client_msg_id\":\"m1\"}}"
     );
-    let (edge, token) = (bench.edge.local_addr(), bench.token("ann"));
+    let (edge, token) = (harness.edge.local_addr(), harness.token("ann"));
     assert_eq!(http(edge, "POST", "/v1/messages", Some(&token), &post).await.status, 201);
     assert_eq!(events.next().await["payload"]["meta"], json!({"a": 1}));
 }
 
 #[tokio::test]
 async fn polls_bring_every_message_once_whatever_edge_answers_them() {
-    let bench = Bench::start().await;
-    let other = bench.edge_elsewhere().await;
-    let tea = bench.group("ann", &["bob"]);
-    let token = bench.token("bob");
-    let now = poll(&bench.edge, &token, "wait_ms=0").await;
+    let harness = Harness::start().await;
+    let other = harness.edge_elsewhere().await;
+    let tea = harness.group("ann", &["bob"]);
+    let token = harness.token("bob");
+    let now = poll(&harness.edge, &token, "wait_ms=0").await;
     assert_eq!(seqs(&now), [] as [u64; 0]);
     let mut cursor = now.body["cursor"].as_str().unwrap().to_owned();
     let (mut all, mut said) = (Vec::new(), 0_u64);
     while all.len() < 30 {
         for _ in 0..3 {
             said += 1;
-            bench.say("ann", tea, &format!("m{said}"), "hi");
+            harness.send_message("ann", tea, &format!("m{said}"), "hi");
         }
-        let edge = if said % 2 == 0 { &bench.edge } else { &other.edge };
+        let edge = if said % 2 == 0 { &harness.edge } else { &other.edge };
         let answer = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
         let again = poll(edge, &token, &format!("wait_ms=10000&cursor={cursor}")).await;
         assert!(seqs(&again).starts_with(&seqs(&answer)), "the answer may have been lost");
@@ -156,8 +156,8 @@ async fn polls_bring_every_message_once_whatever_edge_answers_them() {
     assert_eq!(all, (1..=all.len() as u64).collect::<Vec<_>>());
 
     // Bob joins and reads from the beginning; then they are told what comes while they wait.
-    let more = bench.group("ann", &["bob"]);
-    let joined = poll(&bench.edge, &token, &format!("cursor={cursor}")).await;
+    let more = harness.group("ann", &["bob"]);
+    let joined = poll(&harness.edge, &token, &format!("cursor={cursor}")).await;
     let events = joined.body["events"].as_array().unwrap();
     let joined_to = events.iter().find(|event| event["type"] == "conversation.joined");
     assert_eq!(joined_to.unwrap()["conversation_id"], json!(more));
@@ -165,9 +165,9 @@ async fn polls_bring_every_message_once_whatever_edge_answers_them() {
 
 #[tokio::test]
 async fn what_is_wrong_with_a_poll_is_said() {
-    let bench = Bench::with(Limits::default()).await;
-    let (ann, bob) = (bench.token("ann"), bench.token("bob"));
-    let now = poll(&bench.edge, &ann, "wait_ms=0").await;
+    let harness = Harness::with(Limits::default()).await;
+    let (ann, bob) = (harness.token("ann"), harness.token("bob"));
+    let now = poll(&harness.edge, &ann, "wait_ms=0").await;
     let anns = format!("cursor={}", now.body["cursor"].as_str().unwrap());
     for (query, code) in [
         ("wait_ms=30001", "bad_request"),
@@ -176,9 +176,9 @@ async fn what_is_wrong_with_a_poll_is_said() {
         (anns.as_str(), "bad_request"),
         ("since=1", "bad_request"),
     ] {
-        let answer = poll(&bench.edge, &bob, query).await;
+        let answer = poll(&harness.edge, &bob, query).await;
         assert_eq!((answer.status, &answer.body["code"]), (400, &json!(code)), "{query}");
     }
-    let nobody = http(bench.edge.local_addr(), "GET", "/v1/events", None, "").await;
+    let nobody = http(harness.edge.local_addr(), "GET", "/v1/events", None, "").await;
     assert_eq!(nobody.status, 401);
 }
