@@ -1,8 +1,8 @@
-//! What was decided: the entries of the shard log, which the feed carries on to every consumer.
+//! Changes: the entries of the shard log, which the feed delivers to every consumer.
 //!
-//! A change is a record whose event is numbered ([`codec`](crate::codec)). A node that does not
-//! know the event, because a newer one wrote it, still knows the conversation and the `ver`, so its
-//! cursor moves on ([`Event::Unknown`]).
+//! A change is a record that contains a numbered event (see [`codec`](crate::codec)). A node that
+//! does not recognize an event written by a newer version can still read the conversation and the
+//! `ver`, so its cursor advances ([`Event::Unknown`]).
 
 mod invite;
 mod lifecycle;
@@ -34,66 +34,66 @@ pub use settings::{JoinPolicy, PostPolicy, Setting, SettingsChanged};
 pub use table::Stored;
 pub use user_stream::{Active, Activity, Joined, Left};
 
-/// One change of one conversation.
+/// One change to one conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Change {
-    /// Where.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// Dense number of the change in its conversation, from 1.
+    /// Position of the change in its conversation. Starts at 1 and has no gaps.
     pub ver: u64,
-    /// The term in which it was committed, as clients see it.
+    /// The client-visible epoch in which the change was committed.
     pub epoch: Epoch,
-    /// When its owner ordered it, milliseconds since 1970, by the owner's wall clock. For people;
-    /// nothing is decided by it.
+    /// When the owner ordered the change, in Unix milliseconds by the owner's wall clock. For
+    /// display only: no decision depends on it.
     pub ts_ms: u64,
-    /// What.
+    /// The content of the change.
     pub event: Event,
 }
 
 crate::record!(Change);
 
-/// What changed.
+/// The content of a change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Event {
-    /// Always `ver` 1.
+    /// The conversation was created. Always `ver` 1.
     Created(Created),
-    /// A message.
+    /// A new message.
     Message(Message),
-    /// Members came, went, or have another role.
+    /// Members were added or removed, or their roles changed.
     MembersChanged(MembersChanged),
-    /// In a user's own stream: they are now a member of a conversation.
+    /// User stream: the user joined a conversation.
     Joined(Joined),
-    /// In a user's own stream: they no longer are.
+    /// User stream: the user left a conversation.
     Left(Left),
-    /// In a user's own stream: there are messages in conversations of theirs.
+    /// User stream: some of the user's conversations have new messages.
     Active(Active),
-    /// The last change in the log of a shard that the conversation leaves.
+    /// The conversation's last change in the log of the shard it is leaving.
     MovedOut(MovedOut),
-    /// The first change in the log of the shard that it comes to, right after [`Event::MovedOut`].
+    /// The conversation's first change in the log of its new shard. Follows [`Event::MovedOut`].
     MovedIn(MovedIn),
     /// A message was edited or deleted.
     Revised(Revised),
-    /// A user reacts to a message, or no longer does.
+    /// A reaction was added or removed.
     Reacted(Reacted),
-    /// A group has another name, topic, or other rules.
+    /// A group's name, topic or policies changed.
     SettingsChanged(SettingsChanged),
-    /// A message is pinned, or no longer.
+    /// A message was pinned or unpinned.
     Pinned(Pinned),
-    /// Invite links came or were revoked.
+    /// Invite links were created or revoked.
     InvitesChanged(InvitesChanged),
-    /// In a user's own stream: their profile or their settings are others.
+    /// User stream: the user's profile or settings changed.
     ProfileChanged(ProfileChanged),
-    /// In a user's own stream: they block another, or no longer do. In the direct conversation of
-    /// the two, which may not have been opened yet: the same.
+    /// The user blocked or unblocked another user. Written to the user stream, and to the direct
+    /// conversation of the two even if it has not been opened yet.
     Blocked(Blocked),
-    /// In a user's own stream: what they want of a conversation.
+    /// User stream: the user changed their settings for a conversation.
     Configured(Configured),
-    /// In a directory: what a user is called.
+    /// Directory: a user's display name changed.
     Listed(Listed),
-    /// In a registry or a user's own stream: a service wrote or deleted an entry.
+    /// Registry or user stream: a service wrote or deleted a table entry.
     Stored(Stored),
-    /// Written by a newer node.
+    /// An event written by a newer node.
     Unknown(Unknown),
 }
 
@@ -102,8 +102,7 @@ impl Numbered for Event {
         match self {
             Self::Created(event) => pack_record(1, event, out),
             Self::Message(event) => {
-                // A first guess of the size, so that the buffer does not grow step by step under
-                // every message.
+                // Reserve an estimate of the size to avoid repeated reallocation on every message.
                 out.reserve(event.draft.body.encoded_len() + 160);
                 pack_record(2, event, out)
             }
@@ -158,24 +157,23 @@ impl Numbered for Event {
 
 numbered!(Event);
 
-/// The clients that are told of an event.
+/// The clients that are notified of an event.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// None.
+    /// No client is notified.
     Nobody,
-    /// The members, all in the same words.
+    /// All members receive the same frame.
     Members,
-    /// The members, and those who no longer are: each is told what it means for them.
+    /// Current and removed members each receive a frame specific to them.
     EachMember,
-    /// The user whose stream it is: their sessions join a conversation.
+    /// The sessions of the stream's user, which then subscribe to a conversation.
     Sessions,
 }
 
-/// What the rest of the code must know of an event beside its fields. Each match is exhaustive: a
-/// new event answers all.
+/// Properties of events. The matches are exhaustive so that a new event must define all of them.
 impl Event {
-    /// Whether others may read or write after it, or elsewhere, or are shown another conversation:
-    /// reads and watches wait until it is committed.
+    /// Returns whether the event changes who may read or write, where the conversation is served,
+    /// or its view. Reads and watches wait until such an event is committed.
     #[must_use]
     pub fn changes_membership(&self) -> bool {
         match self {
@@ -197,12 +195,12 @@ impl Event {
             | Self::MovedIn(_)
             | Self::SettingsChanged(_)
             | Self::Pinned(_) => true,
-            // It may: only a newer node knows.
+            // Assume that it does: only a newer node can interpret it.
             Self::Unknown(_) => true,
         }
     }
 
-    /// The message, if it is a new one.
+    /// Returns the message if this event is a new message.
     #[must_use]
     pub fn message(&self) -> Option<&Message> {
         match self {
@@ -228,7 +226,8 @@ impl Event {
         }
     }
 
-    /// The user whose request it is, and their name for it, where a retry is recognised by that.
+    /// Returns the user and `client_msg_id` by which retries of the request are deduplicated, if
+    /// any.
     #[must_use]
     pub fn request(&self) -> Option<(&UserId, &ClientMsgId)> {
         match self {
@@ -257,7 +256,7 @@ impl Event {
         }
     }
 
-    /// The clients that an edge tells of it, in a conversation of this kind.
+    /// Returns the clients that an edge notifies of this event in a conversation of the given kind.
     #[must_use]
     pub fn audience(&self, kind: ConversationKind) -> Audience {
         match self {
@@ -266,29 +265,29 @@ impl Event {
             | Self::Reacted(_)
             | Self::SettingsChanged(_)
             | Self::Pinned(_) => Audience::Members,
-            // Nothing changes for them, but a number that they never hear of would look like a loss.
+            // Nothing changes for members, but a skipped `ver` would look like a lost change.
             Self::InvitesChanged(_) | Self::MovedOut(_) => Audience::Members,
-            // A user's own stream is not a conversation to them.
+            // Clients do not see a user stream as a conversation.
             Self::Created(_) | Self::MembersChanged(_) if kind == ConversationKind::User => {
                 Audience::Nobody
             }
             Self::Created(_) | Self::MembersChanged(_) => Audience::EachMember,
             Self::Joined(_) => Audience::Sessions,
-            // For clients nothing has changed but the epoch, and who acts.
+            // Clients see only a new epoch and acting region.
             Self::MovedIn(_) => Audience::Members,
-            // The conversation itself tells the user.
+            // The user is notified through the conversation itself.
             Self::Left(_) | Self::Active(_) => Audience::Nobody,
-            // The user's other devices show it.
+            // Keeps the user's other devices in sync.
             Self::ProfileChanged(_) | Self::Configured(_) => Audience::Members,
-            // A direct conversation tells the `ver` alone.
+            // In a direct conversation only the `ver` is sent.
             Self::Blocked(_) => Audience::Members,
             Self::Listed(_) | Self::Stored(_) => Audience::Nobody,
-            // Only a newer node could tell them.
+            // Only a newer node can convert it to a client frame.
             Self::Unknown(_) => Audience::Nobody,
         }
     }
 
-    /// Whether clients are shown the conversation as it is right after this event.
+    /// Returns whether delivery needs the conversation's view as of right after this event.
     #[must_use]
     pub fn view_needed(&self) -> bool {
         match self {
@@ -314,7 +313,7 @@ impl Event {
 }
 
 impl Change {
-    /// The binary form, as it stands in the log and in the feed.
+    /// Encodes the change as it is stored in the log and sent in the feed.
     #[must_use]
     pub fn to_bytes(&self) -> Vec<u8> {
         let mut bytes = Vec::with_capacity(256);
@@ -322,10 +321,10 @@ impl Change {
         bytes
     }
 
-    /// The inverse of [`Change::to_bytes`].
+    /// Decodes the output of [`Change::to_bytes`].
     ///
     /// # Errors
-    /// When the bytes are not a change, or lack a field of a kind that this version knows.
+    /// Fails if the bytes are not a change, or if a known event is missing a required field.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, CodecError> {
         Self::read_fields(bytes)
     }

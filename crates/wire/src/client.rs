@@ -1,9 +1,11 @@
-//! What a device and an edge say to each other: one JSON envelope per WebSocket text frame, and the
-//! bodies of HTTP.
+//! The client protocol: one JSON envelope per WebSocket text frame, and HTTP bodies.
 //!
-//! [`request`] parses what clients send, [`event`] prints what servers send, [`content`] is the
-//! part of a message that its sender writes, [`person`] what users say of themselves, [`http`] holds
-//! the bodies of the HTTP interface. All are used from both sides: by the edge and by the SDK.
+//! [`request`] parses client frames and [`event`] serializes server frames. [`content`] holds the
+//! sender-supplied part of a message, [`person`] profiles and settings, and [`http`] the bodies of
+//! the HTTP API. The edge and the SDK share all of these types.
+//!
+//! The doc comments of the serialized types become the descriptions in the OpenAPI and AsyncAPI
+//! documents, so write them for API users and avoid rustdoc links.
 
 pub mod close;
 pub mod content;
@@ -23,5 +25,5 @@ pub use request::{Request, RequestError};
 
 /// The WebSocket subprotocol that the server selects.
 pub const SUBPROTOCOL: &str = "hearth.v1";
-/// A browser, which cannot set headers, offers its token as a subprotocol that starts so.
+/// Prefix of the subprotocol that carries the token for browsers, which cannot set headers.
 pub const TOKEN_SUBPROTOCOL_PREFIX: &str = "hearth.token.";

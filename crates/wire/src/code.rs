@@ -1,67 +1,120 @@
-//! Stable error codes, and what each means to HTTP and to a client that wonders whether to try
-//! again.
+//! Stable error codes with their HTTP status and retryability.
+//!
+//! The two paragraphs of each variant's comment become the meaning and remedy in the error
+//! reference.
 
 use serde::{Deserialize, Serialize};
 
-/// A code of the public protocol. The string never changes.
+/// A stable, machine-readable error code. See `errors.md` for meanings and remedies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 #[non_exhaustive]
 pub enum ErrorCode {
-    /// Not an envelope: not JSON, too deep, a field of the wrong type.
+    /// The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped
+    /// field.
+    ///
+    /// Fix the client.
     BadFrame,
-    /// An envelope of a type that this server does not know.
+    /// The server does not support this frame type.
+    ///
+    /// Check the spelling, or continue without the feature.
     UnknownType,
-    /// A frame, a body or a field over its limit.
+    /// A frame, body or field exceeds its size limit.
+    ///
+    /// Send less. `GET /v1/limits` returns the limits.
     TooLarge,
-    /// No token, or one that proves nothing.
+    /// The token is missing or invalid.
+    ///
+    /// Obtain a new token.
     Unauthenticated,
-    /// A good token, too late.
+    /// The token has expired.
+    ///
+    /// Obtain a new token.
     TokenExpired,
-    /// A member whose role does not allow it; or a token that does not reach this far.
+    /// The user's role or token does not permit the operation.
+    ///
+    /// Use an account with the required role.
     Forbidden,
-    /// The conversation exists in the user's tenant, and the user is not in it.
+    /// The conversation exists in the user's tenant, but the user is not a member.
+    ///
+    /// Join the conversation first.
     NotAMember,
-    /// The other user has blocked this one.
+    /// The other user of the direct conversation has blocked the caller.
+    ///
+    /// Do not retry. Only that user can lift the block.
     Blocked,
-    /// No such thing in the user's tenant.
+    /// The resource does not exist in the user's tenant.
+    ///
+    /// Check the id or cursor.
     NotFound,
-    /// Well formed, but makes no sense.
+    /// The request is well formed but invalid.
+    ///
+    /// Correct it as the error message describes.
     BadRequest,
-    /// Too many, too fast.
+    /// A rate limit was exceeded.
+    ///
+    /// Retry after `retry_after_ms`.
     RateLimited,
-    /// As many as the tenant's limit allows: it is no matter of time.
+    /// A tenant quota has been reached. Waiting does not help.
+    ///
+    /// Free up quota, for example by leaving a conversation.
     QuotaExceeded,
-    /// The same `client_msg_id` with another body.
+    /// The `client_msg_id` was already used with different content.
+    ///
+    /// Use a new `client_msg_id`.
     ClientMsgIdReused,
-    /// An invite link whose time is over.
+    /// The invite link has expired.
+    ///
+    /// Request a new link.
     InviteExpired,
-    /// An invite link by which as many have joined as may.
+    /// The invite link has reached its maximum number of uses.
+    ///
+    /// Request a new link.
     InviteUsedUp,
-    /// The request rests on a state that the conversation does not have.
+    /// The request depends on a state that the resource does not have, such as an `at_least_ver`
+    /// that was lost with a region, or an incomplete upload.
+    ///
+    /// Reload the resource, without `at_least_ver`, and adjust the request.
     Conflict,
-    /// The ticket of a `resume` is used, too old, or none of this user's.
+    /// The `resume` ticket was already used, has expired, or belongs to another user.
+    ///
+    /// Catch up with `sync` instead.
     ResumeInvalid,
-    /// A cursor from which events cannot go on: too old, or too much was missed.
+    /// The event cursor is too old, or too many events were missed.
+    ///
+    /// Reload the inbox and start again without a cursor.
     CursorExpired,
-    /// The home of the conversation cannot be reached now. Nothing is known of the request: send it
-    /// again.
+    /// The conversation's home cannot be reached. The request may or may not have been applied.
+    ///
+    /// Send the same request again, with the same `client_msg_id`.
     HomeUnavailable,
-    /// The tenant's zone forbids it.
+    /// The tenant's residency zone does not permit the operation.
+    ///
+    /// Choose a region in the tenant's zone.
     ResidencyDenied,
-    /// This edge may not serve the tenant's zone; others may.
+    /// This edge is not allowed to serve the tenant's zone.
+    ///
+    /// Connect to one of the edges in `alternatives`.
     WrongZone,
-    /// This edge is going away.
+    /// This edge is draining.
+    ///
+    /// Connect to another edge.
     Draining,
-    /// This node has too much to do.
+    /// The node is overloaded.
+    ///
+    /// Retry after `retry_after_ms`.
     Overloaded,
-    /// A defect on our side.
+    /// The server encountered a bug.
+    ///
+    /// Report it to the operator.
     Internal,
-    /// This deployment is not set up for it.
+    /// The deployment is not configured for this operation.
+    ///
+    /// Continue without the feature, or have the operator enable it.
     Unsupported,
 }
 
-/// In binary forms a code goes by its name: one that a newer node invented is read as
+/// Encodes a code by name in binary formats. A code from a newer version is decoded as
 /// [`ErrorCode::Internal`].
 pub(crate) mod by_name {
     use serde::{Deserialize, Deserializer, Serialize, Serializer};
@@ -108,7 +161,7 @@ impl ErrorCode {
         Self::Unsupported,
     ];
 
-    /// The code as it stands in the protocol.
+    /// Returns the name used in the protocol.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -140,7 +193,7 @@ impl ErrorCode {
         }
     }
 
-    /// The HTTP status that carries it (RFC 9110; 421 as the protocol says).
+    /// Returns the HTTP status for this code (RFC 9110).
     #[must_use]
     pub fn http_status(self) -> u16 {
         match self {
@@ -162,7 +215,7 @@ impl ErrorCode {
         }
     }
 
-    /// Whether the same request may succeed later, unchanged.
+    /// Returns whether the same request may succeed later without modification.
     #[must_use]
     pub fn is_retryable(self) -> bool {
         matches!(

@@ -1,109 +1,110 @@
-//! How everything that is stored or sent is written, so that two minor versions understand each
-//! other.
+//! The binary encoding of everything that is stored or sent between nodes. It is forward and
+//! backward compatible across minor versions.
 //!
-//! - A **numbered** form ([`Numbered`]: frames, commands, queries, answers, events) is a kind,
-//!   flags, a length and its fields. A reader that does not know the kind keeps it whole
+//! - A **numbered** value ([`Numbered`]: frames, commands, queries, answers, events) consists of a
+//!   kind, flags, a length and its fields. A reader preserves a kind that it does not recognize
 //!   ([`Unknown`]).
-//! - A **record** ([`record!`](crate::record): drafts, actors, views, rows) is a length and its
-//!   fields.
-//! - Fields are postcard, in order, and grow only at their end. A reader skips the fields that it
-//!   does not know. A field that the writer did not have is read as its default: mark it
-//!   `#[serde(default)]` in a record, or read it with [`Reader::later`] in a numbered form.
+//! - A **record** ([`record!`](crate::record): drafts, actors, views, rows) consists of a length
+//!   and its fields.
+//! - Fields are encoded in order with postcard, and new fields are only ever appended. A reader
+//!   skips trailing fields that it does not recognize. A field that the writer omitted takes its
+//!   default: mark it `#[serde(default)]` in a record, or read it with [`Reader::later`] in a
+//!   numbered value.
 //!
-//! A message whose draft, or itself, is written again keeps what it does not know ([`Later`]). A
-//! change is not written again but passed on as it came ([`Recorded`](crate::change::Recorded)).
+//! Messages and drafts keep unrecognized fields when they are re-encoded ([`Later`]). Changes are
+//! never re-encoded; their original bytes are forwarded ([`Recorded`](crate::change::Recorded)).
 //!
-//! A frame between nodes has no length of its own: the mesh delimits it.
+//! Frames between nodes carry no length because the mesh delimits them.
 
 use bytes::Bytes;
 use serde::de::{self, DeserializeSeed, SeqAccess, Visitor};
 use serde::ser::SerializeTuple;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-/// The flag of a kind that a reader may ignore when it does not know it.
+/// Flag for a kind that a reader may ignore if it does not recognize it.
 pub const SKIPPABLE: u8 = 1;
 
-/// Bytes that are not what they should be.
+/// A decoding error.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CodecError {
-    /// Not even a kind and flags.
-    #[error("shorter than its head")]
+    /// The input is too short to contain a kind and flags.
+    #[error("frame is shorter than its header")]
     Short,
-    /// Lacks a field that every version has, or holds something else in its place.
+    /// A required field is missing or malformed.
     #[error("malformed fields: {0}")]
     Fields(String),
 }
 
-/// A numbered form of a newer version: kept, so that it can be passed on byte for byte.
+/// A numbered value from a newer version, preserved so that it can be forwarded byte for byte.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unknown {
-    /// Its number.
+    /// The number that identifies the variant.
     pub kind: u16,
     /// See [`SKIPPABLE`].
     pub flags: u8,
-    /// The bytes of its fields.
+    /// The encoded fields.
     pub fields: Bytes,
 }
 
 impl Unknown {
-    /// Without flags.
+    /// Creates a value with no flags set.
     #[must_use]
     pub fn new(kind: u16, fields: impl Into<Bytes>) -> Self {
         Self { kind, flags: 0, fields: fields.into() }
     }
 
-    /// Whether a reader that does not know it may ignore it.
+    /// Returns whether a reader that does not recognize the kind may ignore it.
     #[must_use]
     pub fn is_skippable(&self) -> bool {
         self.flags & SKIPPABLE != 0
     }
 
-    /// Writes the fields as they came.
+    /// Appends the original field bytes to `out`.
     pub fn pack(&self, out: &mut Vec<u8>) -> Head {
         out.extend_from_slice(&self.fields);
         Head { kind: self.kind, flags: self.flags }
     }
 }
 
-/// What stands before the fields of a numbered form.
+/// The header that precedes the fields of a numbered value.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Head {
-    /// Its number.
+    /// The number that identifies the variant.
     pub kind: u16,
     /// See [`SKIPPABLE`].
     pub flags: u8,
 }
 
-/// Writes fields behind what `out` holds, and returns the head that belongs to them.
+/// Appends `fields` to `out` and returns their header.
 pub fn pack<T: Serialize + ?Sized>(kind: u16, fields: &T, out: &mut Vec<u8>) -> Head {
     write(fields, out);
     Head { kind, flags: 0 }
 }
 
-/// As [`pack`], for a kind whose fields are those of a record.
+/// Like [`pack`], for a kind whose fields are those of a record.
 pub fn pack_record<T: Record>(kind: u16, record: &T, out: &mut Vec<u8>) -> Head {
     record.write_fields(out);
     Head { kind, flags: 0 }
 }
 
-/// An enum whose variants have numbers.
+/// An enum whose variants are identified by stable numbers.
 pub trait Numbered: Sized {
-    /// Writes the fields behind what `out` holds.
+    /// Appends the variant's fields to `out` and returns their header.
     fn pack(&self, out: &mut Vec<u8>) -> Head;
 
-    /// Reads the fields of a kind; none when this version does not know it.
+    /// Decodes the fields of `kind`. Returns `None` if this version does not recognize the kind.
     ///
     /// # Errors
-    /// When a field is missing or malformed.
+    /// Fails if a field is missing or malformed.
     fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError>;
 
-    /// Keeps a kind that this version does not know.
+    /// Wraps a kind that this version does not recognize.
     fn unknown(unknown: Unknown) -> Self;
 
-    /// Reads the fields of a known or unknown kind.
+    /// Decodes a value of a known or unknown kind.
     ///
     /// # Errors
-    /// When a field of a known kind is missing or malformed.
+    /// Fails if a field of a known kind is missing or malformed.
     fn read(Head { kind, flags }: Head, fields: &[u8]) -> Result<Self, CodecError> {
         let known = Self::unpack(kind, &mut Reader::new(fields))?;
         Ok(known.unwrap_or_else(|| {
@@ -112,22 +113,22 @@ pub trait Numbered: Sized {
     }
 }
 
-/// Reads fields from their start; what is left is of a later version.
+/// Reads fields in order. Any remaining bytes belong to a newer version.
 pub struct Reader<'a> {
     rest: &'a [u8],
 }
 
 impl<'a> Reader<'a> {
-    /// Of these bytes.
+    /// Creates a reader over encoded fields.
     #[must_use]
     pub fn new(fields: &'a [u8]) -> Self {
         Self { rest: fields }
     }
 
-    /// The fields that every version has.
+    /// Reads fields that every version writes.
     ///
     /// # Errors
-    /// When they are not there.
+    /// Fails if they are missing or malformed.
     pub fn fields<T: Deserialize<'a>>(&mut self) -> Result<T, CodecError> {
         let (value, rest) =
             postcard::take_from_bytes(self.rest).map_err(|error| malformed(&error))?;
@@ -135,7 +136,7 @@ impl<'a> Reader<'a> {
         Ok(value)
     }
 
-    /// All fields of a record, which are the fields of this kind.
+    /// Reads all remaining bytes as the fields of a record.
     ///
     /// # Errors
     /// See [`read`].
@@ -143,10 +144,11 @@ impl<'a> Reader<'a> {
         T::read_fields(std::mem::take(&mut self.rest))
     }
 
-    /// A field added by a later version: its default when an older one wrote the bytes.
+    /// Reads a field that was added in a later version, or returns its default if the writer
+    /// omitted it.
     ///
     /// # Errors
-    /// When something is there, but not this.
+    /// Fails if the field is present but malformed.
     pub fn later<T: Deserialize<'a> + Default>(&mut self) -> Result<T, CodecError> {
         if self.rest.is_empty() { Ok(T::default()) } else { self.fields() }
     }
@@ -156,41 +158,41 @@ fn malformed(error: &postcard::Error) -> CodecError {
     CodecError::Fields(error.to_string())
 }
 
-/// Writes fields behind what `out` holds.
+/// Appends `fields` to `out`.
 pub fn write<T: Serialize + ?Sized>(fields: &T, out: &mut Vec<u8>) {
     let whole = postcard::to_extend(fields, std::mem::take(out));
-    *out = whole.expect("plain data in memory always serializes");
+    *out = whole.expect("serializing to memory cannot fail");
 }
 
-/// Reads the fields of a struct. Skips fields of a later version; fields that an older version did
-/// not write are their default, where they are marked `#[serde(default)]`.
+/// Decodes the fields of a struct. Trailing fields from a newer version are skipped, and missing
+/// fields marked `#[serde(default)]` take their default.
 ///
 /// # Errors
-/// When a field that every version has is missing, or one is malformed.
+/// Fails if a required field is missing or any field is malformed.
 pub fn read<'a, T: Deserialize<'a>>(bytes: &'a [u8]) -> Result<T, CodecError> {
     T::deserialize(Fields { rest: bytes }).map_err(|error| malformed(&error))
 }
 
-/// A struct that is stored or sent by itself, or inside another form. Made by
+/// A struct that is stored or sent on its own or nested in another value. Implement it with
 /// [`record!`](crate::record).
 pub trait Record: Sized {
-    /// Its fields, without a length.
+    /// Appends the fields to `out`, without a length prefix.
     fn write_fields(&self, out: &mut Vec<u8>);
 
-    /// The inverse: see [`read`].
+    /// Decodes the output of `write_fields`.
     ///
     /// # Errors
     /// See [`read`].
     fn read_fields(bytes: &[u8]) -> Result<Self, CodecError>;
 }
 
-/// The fields of a record that this version does not know. A record that is written again in
-/// another form keeps them: this is its last field, with `#[serde(default)]`.
+/// The trailing fields of a record that this version does not recognize. To preserve them when the
+/// record is re-encoded, make this its last field and mark it `#[serde(default)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Later(Bytes);
 
 impl Later {
-    /// As they came.
+    /// Returns the original bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
         &self.0
@@ -212,12 +214,12 @@ impl<'de> Deserialize<'de> for Later {
             type Value = Later;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-                f.write_str("the rest of a record")
+                f.write_str("the trailing fields of a record")
             }
 
             fn visit_seq<A: SeqAccess<'de>>(self, mut bytes: A) -> Result<Later, A::Error> {
                 let mut rest = Vec::new();
-                // Any byte is a byte: it fails only behind the last one.
+                // Reading a `u8` fails only at the end of the input.
                 while let Ok(Some(byte)) = bytes.next_element::<u8>() {
                     rest.push(byte);
                 }
@@ -228,8 +230,8 @@ impl<'de> Deserialize<'de> for Later {
     }
 }
 
-/// Makes records of structs that derive serde's traits with `#[serde(remote = "Self")]`: see
-/// [`codec`](crate::codec).
+/// Implements [`Record`] for structs that derive serde's traits with `#[serde(remote = "Self")]`.
+/// See [`codec`](crate::codec).
 #[macro_export]
 macro_rules! record {
     ($($type:ident),+ $(,)?) => {$(
@@ -237,7 +239,7 @@ macro_rules! record {
             struct Written<'a>(&'a $type);
             impl serde::Serialize for Written<'_> {
                 fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                    // Not the trait's: the one that `remote` made.
+                    // Calls the inherent function generated by `remote`, not the trait method.
                     $type::serialize(self.0, to)
                 }
             }
@@ -272,7 +274,7 @@ macro_rules! record {
     )+};
 }
 
-/// Writes numbered forms inside other forms: kind, flags, length, fields.
+/// Implements serde's traits for numbered values, encoded as kind, flags, length and fields.
 macro_rules! numbered {
     ($($type:ident),+ $(,)?) => {$(
         impl serde::Serialize for $type {
@@ -313,7 +315,7 @@ impl Serialize for AsBytes<'_> {
     }
 }
 
-/// Head and fields of a form that is sent by itself, as a frame.
+/// Encodes a top-level frame as its header followed by its fields.
 pub(crate) fn to_frame<T: Numbered>(form: &T) -> Bytes {
     let mut frame = Vec::with_capacity(128);
     frame.extend_from_slice(&[0; 3]);
@@ -323,13 +325,13 @@ pub(crate) fn to_frame<T: Numbered>(form: &T) -> Bytes {
     frame.into()
 }
 
-/// The inverse of [`to_frame`].
+/// Decodes the output of [`to_frame`].
 pub(crate) fn from_frame<T: Numbered>(frame: &[u8]) -> Result<T, CodecError> {
     let ([high, low, flags], fields) = frame.split_first_chunk().ok_or(CodecError::Short)?;
     T::read(Head { kind: u16::from_be_bytes([*high, *low]), flags: *flags }, fields)
 }
 
-/// Reads a struct field by field: at the end of the bytes, serde takes the defaults.
+/// Deserializes a struct field by field, so that serde applies defaults when the input ends early.
 struct Fields<'de> {
     rest: &'de [u8],
 }

@@ -1,4 +1,4 @@
-//! What nodes ask of the owner of a conversation, and what it answers.
+//! Commands and queries sent to the owner of a conversation, and its responses.
 
 mod answer;
 mod mesh;
@@ -19,7 +19,7 @@ pub use mesh::{MeshCommand, TableWrite};
 pub use query::{InboxPlace, Query};
 pub use user::{Amendment, UserCommand};
 
-/// The user who asks. The edge's gate has checked their token.
+/// The user on whose behalf a request is made, as authenticated by the edge.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Actor {
@@ -27,25 +27,25 @@ pub struct Actor {
     pub tenant: TenantId,
     /// The user.
     pub user: UserId,
-    /// Their device, if the token named one.
+    /// The user's device, if the token has one.
     pub device: Option<DeviceId>,
 }
 
 crate::record!(Actor);
 
-/// What may change a conversation.
+/// A request to change a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Command {
-    /// Asked by a user, through an edge.
+    /// Sent by a user through an edge.
     User(UserCommand),
-    /// Asked by a core, for the mesh itself.
+    /// Sent by a core on behalf of the mesh.
     Mesh(MeshCommand),
-    /// Asked by a newer node: its owner refuses it with `unknown_type`.
+    /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
 
 impl Command {
-    /// The user's own name for the request, by which a retry of it is recognised.
+    /// Returns the idempotency key by which retries are deduplicated, if the command has one.
     #[must_use]
     pub fn client_msg_id(&self) -> Option<&ClientMsgId> {
         match self {
@@ -87,7 +87,7 @@ impl From<MeshCommand> for Command {
     }
 }
 
-/// User commands and mesh commands share their numbers.
+/// User commands and mesh commands share one number space.
 impl Numbered for Command {
     fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {

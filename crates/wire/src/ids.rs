@@ -1,4 +1,4 @@
-//! Ids. Each is checked where it is parsed, so the rest of the code may trust it.
+//! Identifiers. Each is validated when it is parsed, so other code can trust it.
 
 mod conversation;
 mod invite;
@@ -16,13 +16,13 @@ pub use node::{NodeId, NodeName, NodeRole};
 pub use principal::{DeviceId, TenantId, UserId};
 pub use shard::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
-/// An id that is not one.
+/// An invalid identifier.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{what}: {why}")]
 pub struct IdError {
-    /// Which id was expected.
+    /// The kind of identifier that was expected.
     pub what: &'static str,
-    /// What is wrong with it.
+    /// The reason it is invalid.
     pub why: &'static str,
 }
 
@@ -33,7 +33,7 @@ static BASE32: std::sync::LazyLock<data_encoding::Encoding> = std::sync::LazyLoc
     spec.encoding().expect("32 distinct symbols")
 });
 
-/// Declares a checked string id.
+/// Declares a validated string identifier.
 macro_rules! name {
     ($(#[$doc:meta])* $type:ident, $what:literal, $check:expr) => {
         $(#[$doc])*
@@ -42,10 +42,10 @@ macro_rules! name {
         pub struct $type(smol_str::SmolStr);
 
         impl $type {
-            /// Checks and takes the text.
+            /// Validates the text and wraps it.
             ///
             /// # Errors
-            /// When it is empty, too long, or has a character that it may not have.
+            /// Fails if the text is empty, too long, or contains a forbidden character.
             pub fn new(text: impl AsRef<str>) -> Result<Self, $crate::ids::IdError> {
                 let text = text.as_ref();
                 let check: fn(&str) -> Result<(), &'static str> = $check;
@@ -53,7 +53,7 @@ macro_rules! name {
                 Ok(Self(smol_str::SmolStr::new(text)))
             }
 
-            /// The text.
+            /// Returns the identifier as a string slice.
             #[must_use]
             pub fn as_str(&self) -> &str {
                 &self.0
@@ -92,30 +92,28 @@ fn opaque(text: &str) -> Result<(), &'static str> {
         return Err("longer than 128 bytes");
     }
     if text.chars().any(is_unprintable) {
-        return Err(
-            "has a control character, one that turns the direction of text, or no character",
-        );
+        return Err("contains a control character, bidirectional control or noncharacter");
     }
     Ok(())
 }
 
-/// Whether a character has no place in a name: it changes how the rest of a line is shown, or is no
-/// character.
+/// Returns whether a character is forbidden in names: a control character, a bidirectional
+/// formatting character, a line or paragraph separator, or a Unicode noncharacter.
 #[must_use]
 pub fn is_unprintable(c: char) -> bool {
-    let turns_direction = matches!(
+    let is_bidi_control = matches!(
         c,
         '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2066}'..='\u{2069}'
     );
-    let breaks_lines = matches!(c, '\u{2028}' | '\u{2029}');
-    let is_none = matches!(c, '\u{fdd0}'..='\u{fdef}') || (c as u32) & 0xfffe == 0xfffe;
-    c.is_control() || turns_direction || breaks_lines || is_none
+    let is_line_separator = matches!(c, '\u{2028}' | '\u{2029}');
+    let is_noncharacter = matches!(c, '\u{fdd0}'..='\u{fdef}') || (c as u32) & 0xfffe == 0xfffe;
+    c.is_control() || is_bidi_control || is_line_separator || is_noncharacter
 }
 
 fn label(text: &str) -> Result<(), &'static str> {
     opaque(text)?;
     if !text.bytes().all(|b| b.is_ascii_lowercase() || b.is_ascii_digit() || b == b'-') {
-        return Err("has a character other than a-z, 0-9 and -");
+        return Err("contains a character other than a-z, 0-9 and -");
     }
     Ok(())
 }
@@ -127,7 +125,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_name_that_would_be_shown_as_another_is_none() {
+    fn names_with_spoofing_characters_are_rejected() {
         for bad in ["a\nb", "a\u{202e}nimda", "\u{1b}[31m", "a\u{ffff}", "\u{fdd0}", "a\u{2028}b"] {
             assert!(UserId::new(bad).is_err(), "{bad:?}");
             assert!(DeviceId::new(bad).is_err() && TenantId::new(bad).is_err(), "{bad:?}");
@@ -157,7 +155,7 @@ mod tests {
 
     proptest! {
         #[test]
-        fn a_conversation_id_survives_text_bytes_and_postcard(id in any_conversation()) {
+        fn conversation_id_round_trips_through_text_bytes_and_postcard(id in any_conversation()) {
             prop_assert_eq!(id.to_string().parse::<ConversationId>().unwrap(), id);
             prop_assert_eq!(ConversationId::from_bytes(&id.to_bytes()).unwrap(), id);
             let packed = postcard::to_stdvec(&id).unwrap();
@@ -166,7 +164,7 @@ mod tests {
         }
 
         #[test]
-        fn garbage_is_never_a_panic(
+        fn arbitrary_input_never_panics(
             text in ".{0,80}",
             bytes in proptest::collection::vec(any::<u8>(), 0..40),
         ) {
@@ -180,7 +178,7 @@ mod tests {
     }
 
     #[test]
-    fn a_direct_key_is_the_same_for_both_and_no_other_pair() {
+    fn direct_key_is_symmetric_and_unique_per_pair() {
         let t = TenantId::new("demo").unwrap();
         let [a, b, ab, c] = ["a", "b", "ab", "c"].map(|u| UserId::new(u).unwrap());
         assert_eq!(ConversationId::direct_key(&t, &a, &b), ConversationId::direct_key(&t, &b, &a));
@@ -193,7 +191,7 @@ mod tests {
     }
 
     #[test]
-    fn a_node_id_survives_text() {
+    fn node_id_round_trips_through_text() {
         let id: NodeId = "r3/edge/west-1".parse().unwrap();
         assert_eq!(id.to_string(), "r3/edge/west-1");
         for bad in [

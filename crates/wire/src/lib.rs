@@ -1,20 +1,24 @@
-//! Everything that is sent or stored: ids, client frames, changes, frames between nodes, and the
-//! limits and error codes that both sides agree on.
+//! The types that Hearth sends or stores: ids, client frames, changes, frames between nodes, and
+//! shared limits and error codes.
 //!
-//! `wire` depends on no other crate of the workspace. It parses and prints; it never decides.
+//! This crate only parses and serializes. It contains no business rules and depends on no other
+//! workspace crate.
 //!
-//! | module | what travels there | between |
+//! | Module | Contents | Used between |
 //! |---|---|---|
-//! | [`ids`] | names: conversations, shards, users, nodes | everywhere |
-//! | [`client`] | JSON envelopes, HTTP bodies | a device and an edge |
-//! | [`message`] | messages, as the log holds them and before | everywhere |
-//! | [`receipt`] | how far members have read | an edge, a core, and the log |
-//! | [`person`] | what a user says of themself and wants | everywhere |
-//! | [`command`] | what is asked of a conversation, and the answers | an edge and a core |
-//! | [`change`] | what was decided: the entries of the log and of the feed | a core and everyone |
-//! | [`stream`] | frames, by direction | two nodes |
-//! | [`version`] | what a peer understands | two nodes |
-//! | [`codec`] | how all of it but JSON is written, and grows | |
+//! | [`ids`] | ids of conversations, shards, users and nodes | all components |
+//! | [`client`] | JSON envelopes and HTTP bodies | clients and edges |
+//! | [`message`] | drafts and committed messages | all components |
+//! | [`receipt`] | read and delivery positions | edges, cores and the log |
+//! | [`person`] | profiles and user settings | all components |
+//! | [`command`] | commands, queries and their responses | edges and cores |
+//! | [`change`] | entries of the log and the feed | cores and their consumers |
+//! | [`stream`] | frames, by direction | nodes |
+//! | [`version`] | feature negotiation | nodes |
+//! | [`codec`] | the binary encoding and its compatibility rules | |
+//!
+//! The `schema` feature derives JSON Schemas for the client types. `tests/api` generates the API
+//! reference from them.
 
 #![warn(missing_docs)]
 #![cfg_attr(test, allow(clippy::unwrap_used))]

@@ -1,4 +1,4 @@
-//! Messages, as the log holds them and before they have a place in it.
+//! Drafts and committed messages.
 
 mod attachment;
 mod body;
@@ -15,76 +15,77 @@ pub use body::{Body, Opaque, Sealed};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Message {
-    /// Dense number of the message in its conversation, from 1.
+    /// Position of the message in its conversation. Starts at 1 and has no gaps.
     pub seq: u64,
-    /// The user who sent it.
+    /// The user who sent the message.
     pub sender: UserId,
-    /// The device it was sent from, if the token named one. For a hook: [`Message::username`].
+    /// The sending device, if the token had one. For a webhook, see [`Message::username`].
     pub device: Option<DeviceId>,
-    /// As its sender wrote it.
+    /// The content supplied by the sender.
     pub draft: Draft,
-    /// Appended again after the loss and return of a region.
+    /// True if the message was appended again, with a new `seq`, after a lost region returned.
     pub recovered: bool,
-    /// In a thread: the number of this reply, from 1.
+    /// For a thread reply, its position in the thread, starting at 1.
     #[serde(default)]
     pub reply_no: Option<u32>,
-    /// Its last edit, or its deletion.
+    /// The latest edit, or the deletion.
     #[serde(default)]
     pub revision: Option<Revision>,
-    /// Of a newer node. Stays when the message is recovered.
+    /// Fields from a newer node, preserved when the message is recovered.
     #[serde(default)]
     pub later: Later,
 }
 
 impl Message {
-    /// The name under which a hook posted it. A hook has no device, so that field holds the name.
+    /// Returns the display name under which a webhook posted the message. A webhook has no device,
+    /// so the name is stored in `device`.
     #[must_use]
     pub fn username(&self) -> Option<&str> {
         self.device.as_ref().filter(|_| self.sender.is_hook()).map(DeviceId::as_str)
     }
 
-    /// It has lost its content.
+    /// Returns whether the message was deleted.
     #[must_use]
     pub fn is_deleted(&self) -> bool {
         self.revision.as_ref().is_some_and(|revision| revision.deleted)
     }
 }
 
-/// What became of a message after it was sent.
+/// An edit or deletion of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Revision {
-    /// The user who edited or deleted it.
+    /// The user who edited or deleted the message.
     pub by: UserId,
-    /// When, milliseconds since 1970.
+    /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
-    /// It has no content any more.
+    /// Whether the message was deleted.
     pub deleted: bool,
-    /// Of the draft as it was sent: by this a retry of the send is recognised.
+    /// Fingerprint of the original draft, used to recognize a retry of the send.
     pub sent_fingerprint: u64,
 }
 
-/// What a sender writes: a message that has no seq yet. A field that is added here is in every
-/// stored and sent form.
+/// A message that has not been assigned a `seq` yet. A field added here appears in every stored and
+/// transmitted encoding of a message.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Draft {
-    /// The sender's own name for it.
+    /// The sender's idempotency key for the message, remembered for 30 days.
     pub client_msg_id: ClientMsgId,
-    /// A text has 1..16384 bytes. With attachments it may be empty.
+    /// The content. A text has 1 to 16384 bytes, or may be empty if there are attachments.
     pub body: Body,
-    /// The seq it replies to.
+    /// The `seq` of the message that this one replies to.
     pub reply_to: Option<u64>,
-    /// The seq that started its thread.
+    /// The `seq` of the thread's root message.
     pub thread: Option<u64>,
-    /// Users it mentions.
+    /// Ids of the mentioned users.
     pub mentions: Vec<UserId>,
-    /// The sender's own JSON, as they wrote it.
+    /// Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte.
     pub meta: Option<String>,
-    /// Its files. An edit keeps them.
+    /// Attached files. An edit does not change them.
     #[serde(default)]
     pub attachments: Vec<Attachment>,
-    /// Of a newer edge. Stays when the draft becomes a message.
+    /// Fields from a newer edge, preserved when the draft becomes a message.
     #[serde(default)]
     pub later: Later,
 }
@@ -92,7 +93,7 @@ pub struct Draft {
 crate::record!(Message, Revision, Draft);
 
 impl Draft {
-    /// A text and nothing else.
+    /// Creates a text-only message.
     #[must_use]
     pub fn text(client_msg_id: ClientMsgId, text: impl Into<String>) -> Self {
         Self {
@@ -107,8 +108,8 @@ impl Draft {
         }
     }
 
-    /// Leaves out empty fields at the end. An older owner would hash them into the fingerprint, and
-    /// a retry across an upgrade would look like another message.
+    /// Omits empty trailing fields. An older owner would include them in the fingerprint, so a
+    /// retry across an upgrade would look like a different message.
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, later } =
             self;
@@ -120,7 +121,7 @@ impl Draft {
     }
 }
 
-/// Derives what clients call a message.
+/// Derives the client-visible id of a message.
 #[must_use]
 pub fn message_id(conversation: &ConversationId, message: &Message) -> MessageId {
     MessageId::derive(conversation, &message.sender, &message.draft.client_msg_id)

@@ -1,29 +1,29 @@
-//! What a user says of themself and wants for themself. It rests in their own stream.
+//! Profiles and user settings, which are stored in the user stream.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-/// What others see of a user. An empty text: not given.
+/// A user's public profile. An empty string means that the field is not set.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Profile {
-    /// What they want to be called.
+    /// The display name.
     pub display_name: SmolStr,
-    /// Their picture.
+    /// The media id of the user's avatar.
     pub avatar_media_id: SmolStr,
-    /// A line of their own.
+    /// The user's status text.
     pub status_text: SmolStr,
 }
 
-/// What a user allows.
+/// The user's privacy and notification settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct UserSettings {
-    /// Others see what they have read, and they see what others have read.
+    /// Whether the user sends and receives read receipts.
     pub read_receipts: bool,
-    /// Others see when they were last there.
+    /// Whether other users can see when the user was last online.
     pub show_last_seen: bool,
-    /// What a notification on their devices shows of a message.
+    /// The amount of detail shown in push notifications.
     pub push_preview: PushPreview,
 }
 
@@ -33,75 +33,75 @@ impl Default for UserSettings {
     }
 }
 
-/// See [`UserSettings::push_preview`].
+/// The amount of detail shown in push notifications.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PushPreview {
-    /// That there is one.
+    /// Only the fact that a message arrived.
     None,
-    /// From whom.
+    /// The sender.
     Sender,
-    /// What it says.
+    /// The sender and the text.
     #[default]
     Full,
 }
 
-/// What is to change of a profile and its settings. None: it stays.
+/// A partial update of a profile and its settings. `None` leaves a field unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct ProfileChange {
-    /// See [`Profile`]; empty: taken back.
+    /// The new display name. Empty clears it.
     pub display_name: Option<SmolStr>,
-    /// As above.
+    /// The new avatar. Empty clears it.
     pub avatar_media_id: Option<SmolStr>,
-    /// As above.
+    /// The new status text. Empty clears it.
     pub status_text: Option<SmolStr>,
-    /// See [`UserSettings`].
+    /// See [`UserSettings::read_receipts`].
     pub read_receipts: Option<bool>,
-    /// As above.
+    /// See [`UserSettings::show_last_seen`].
     pub show_last_seen: Option<bool>,
-    /// As above.
+    /// See [`UserSettings::push_preview`].
     pub push_preview: Option<PushPreview>,
 }
 
-/// What a user wants of one of their conversations.
+/// A user's private settings for one conversation.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct ConversationSettings {
-    /// No notifications before this time, milliseconds since 1970; 0: not muted.
+    /// Notifications are muted until this time, in Unix milliseconds. 0 means not muted.
     pub muted_until_ms: u64,
-    /// Of which messages they are notified.
+    /// The messages that trigger a notification.
     pub notify: Notify,
-    /// Put away.
+    /// Whether the conversation is archived.
     pub archived: bool,
-    /// It stands before those that are not.
+    /// Whether the conversation is listed before unpinned ones.
     pub pinned: bool,
 }
 
-/// See [`ConversationSettings::notify`].
+/// The messages that trigger a notification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Notify {
-    /// Of every one.
+    /// Every message.
     #[default]
     All,
-    /// Of those that mention them.
+    /// Only messages that mention the user.
     Mentions,
-    /// Of none.
+    /// No messages.
     None,
 }
 
-/// What is to change of [`ConversationSettings`]. None: it stays.
+/// A partial update of [`ConversationSettings`]. `None` leaves a field unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct ConversationSettingsChange {
-    /// See [`ConversationSettings`].
+    /// See [`ConversationSettings::muted_until_ms`].
     pub muted_until_ms: Option<u64>,
-    /// As above.
+    /// See [`ConversationSettings::notify`].
     pub notify: Option<Notify>,
-    /// As above.
+    /// See [`ConversationSettings::archived`].
     pub archived: Option<bool>,
-    /// As above.
+    /// See [`ConversationSettings::pinned`].
     pub pinned: Option<bool>,
 }
 
@@ -113,14 +113,14 @@ crate::record!(
     ConversationSettingsChange
 );
 
-/// A name as it is looked for: without the difference of small and capital letters.
+/// Lowercases a name for case-insensitive lookup.
 #[must_use]
 pub fn folded(name: &str) -> SmolStr {
     name.to_lowercase().into()
 }
 
 impl ProfileChange {
-    /// The profile and its settings afterwards.
+    /// Returns the profile and settings with this update applied.
     #[must_use]
     pub fn on(&self, profile: &Profile, settings: &UserSettings) -> (Profile, UserSettings) {
         let text = |new: &Option<SmolStr>, old: &SmolStr| new.as_ref().unwrap_or(old).clone();
@@ -139,7 +139,7 @@ impl ProfileChange {
 }
 
 impl ConversationSettingsChange {
-    /// The settings afterwards.
+    /// Returns the settings with this update applied.
     #[must_use]
     pub fn on(&self, settings: ConversationSettings) -> ConversationSettings {
         ConversationSettings {

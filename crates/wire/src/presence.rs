@@ -1,57 +1,57 @@
-//! Who is there (DESIGN 3.5): a user as others see them, over all their devices.
+//! Presence: a user's online state, aggregated over their devices.
 
 use serde::{Deserialize, Serialize};
 
 use crate::change::Since;
 use crate::ids::{TenantId, UserId};
 
-/// A user, named over all tenants.
+/// A user id qualified by its tenant.
 pub type TenantUser = (TenantId, UserId);
 
-/// Whether a user, or one device of theirs, is there. In this order: of two devices the greater one
-/// counts.
+/// The presence of a user or of one device. The order of the variants matters: a user's presence is
+/// the maximum over their devices.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Presence {
-    /// They are not, or do not want to be seen.
+    /// Disconnected or invisible.
     Offline {
-        /// When they last were, milliseconds since 1970; 0: nobody knows.
+        /// When the user was last online, in Unix milliseconds. 0 if unknown.
         last_seen_ms: u64,
     },
-    /// Connected, but elsewhere with their mind.
+    /// Connected but idle.
     Away,
-    /// There.
+    /// Connected and active.
     Online,
-    /// There, and not to be disturbed.
+    /// Connected, with do-not-disturb enabled.
     Dnd,
 }
 
-/// What a user lets others see of their presence.
+/// A user's presence privacy settings.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Privacy {
-    /// Where they have said so in their own stream: the latest counts, whoever tells it.
+    /// Position of the settings in the user stream. The latest wins, regardless of which edge
+    /// reports it.
     pub since: Since,
-    /// Nobody sees when they were last there.
+    /// Whether the last-seen time is hidden from other users.
     pub hides_last_seen: bool,
-    /// Hashes of the users to whom they are never there, sorted.
+    /// Sorted hashes of the users to whom this user always appears offline.
     pub blocked: Vec<u64>,
 }
 
 crate::record!(Privacy);
 
-/// What a device has set in a session. It goes on in the session that resumes this one.
+/// The presence state of a session, which carries over when the session is resumed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct DevicePresence {
-    /// Offline: invisible.
+    /// The state set by the device. `Offline` means invisible.
     pub state: Presence,
-    /// The users that it has asked for.
+    /// The users whose presence the session watches.
     pub watches: Vec<UserId>,
 }
 
 crate::record!(DevicePresence);
 
-/// Of a device that has set nothing.
 impl Default for DevicePresence {
     fn default() -> Self {
         Self { state: Presence::Online, watches: Vec::new() }
@@ -65,16 +65,16 @@ impl Default for Presence {
 }
 
 impl Presence {
-    /// Of a user of whom nobody has heard.
+    /// The presence of a user about whom nothing is known.
     pub const UNKNOWN: Self = Self::Offline { last_seen_ms: 0 };
 
-    /// Whether others see them as gone.
+    /// Returns whether the user appears offline.
     #[must_use]
     pub fn is_offline(self) -> bool {
         matches!(self, Self::Offline { .. })
     }
 
-    /// When they last were there, if they are not and somebody knows.
+    /// Returns the last-seen time if the user is offline and the time is known.
     #[must_use]
     pub fn last_seen_ms(self) -> Option<u64> {
         match self {

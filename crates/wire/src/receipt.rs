@@ -1,39 +1,40 @@
-//! How far members have read, and what their devices have got.
+//! Read and delivery receipts.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{ConversationId, DeviceId, UserId};
 
-/// A cursor of a member on its way into the log: all messages up to it count. Of several cursors of
-/// one user, or of one device, the highest counts, in whatever order they come.
+/// A member's cursor, to be written to the log. It covers all messages up to `seq`. For each user
+/// or device the highest cursor wins, regardless of arrival order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Receipt {
-    /// Where.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// Who.
+    /// The user.
     pub user: UserId,
-    /// The user has read it, on whatever device. False: a device has got it.
+    /// `true` for a read receipt, `false` for a delivery receipt.
     pub read: bool,
-    /// That device; none: one that has no name of its own.
+    /// The receiving device, or `None` if it has no id.
     pub device: Option<DeviceId>,
-    /// The last message that it covers.
+    /// The receipt covers all messages up to and including this `seq`.
     pub seq: u64,
-    /// Others are not shown it.
+    /// Whether the receipt is hidden from other members.
     pub private: bool,
 }
 
-/// How far a member is.
+/// The read and delivery positions of one member.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MemberReceipts {
-    /// The member.
+    /// The user id.
     pub user_id: UserId,
-    /// All up to it is read; own messages count. None: the reader is not shown it.
+    /// The highest `seq` that the member has read, counting their own messages. `None` if hidden
+    /// from the requester.
     pub read_seq: Option<u64>,
-    /// All up to it has reached one of their devices.
+    /// The highest `seq` delivered to any of the member's devices.
     pub delivered_seq: u64,
-    /// As far as each device with a name has got.
+    /// The delivery position of each device that has an id.
     pub devices: Vec<(DeviceId, u64)>,
 }
 

@@ -1,4 +1,4 @@
-//! Calls to services: an edge passes an HTTP request on to a node of the tenant's zone.
+//! Service calls: HTTP requests that an edge forwards to a node in the tenant's zone.
 
 use data_encoding::HEXLOWER;
 use serde::{Deserialize, Serialize};
@@ -7,35 +7,36 @@ use smol_str::SmolStr;
 use crate::command::Actor;
 use crate::ids::{RegionId, TenantId};
 
-/// The services that answer calls. Only append: the place of each is its number on the wire.
+/// The services that handle calls. Append only: the index is the service's number on the wire.
 pub const NAMES: [&str; 5] = ["push", "search", "media", "hooks", "moderation"];
 
-/// A call without its body.
+/// The metadata of a call, without its body.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct CallHead {
     /// One of [`NAMES`].
     pub service: SmolStr,
-    /// The service's own name for what it is to do.
+    /// The operation name, defined by the service.
     pub operation: SmolStr,
-    /// Only nodes of its zone answer.
+    /// The tenant. Only nodes in its zone handle the call.
     pub tenant: TenantId,
-    /// None: a node asks for itself, or the path holds a secret instead of a token.
+    /// `None` if a node makes the call on its own behalf, or if a secret in the path replaces the
+    /// token.
     pub caller: Option<Caller>,
-    /// Only nodes of this region answer; none: the nearest node.
+    /// The region that must handle the call. `None` selects the nearest node.
     pub region: Option<RegionId>,
-    /// The parameters of the path, in order.
+    /// The path parameters, in order.
     pub path: Vec<String>,
-    /// The text after the question mark.
+    /// The query string, without the leading `?`.
     pub query: String,
-    /// Names in lower case.
+    /// The request headers, with lowercase names.
     pub headers: Vec<(String, String)>,
-    /// The edge that the client has asked.
+    /// The public URL of the edge that received the request.
     pub public_url: String,
 }
 
 impl CallHead {
-    /// Without a caller and without parameters.
+    /// Creates a call with no caller and no parameters.
     #[must_use]
     pub fn new(service: &str, operation: &str, tenant: TenantId) -> Self {
         Self {
@@ -52,20 +53,20 @@ impl CallHead {
     }
 }
 
-/// The user of a token that an edge has checked.
+/// A user authenticated by an edge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Caller {
     /// Tenant, user and device.
     pub actor: Actor,
-    /// The token's `roles`.
+    /// The `roles` claim of the token.
     pub roles: Vec<SmolStr>,
 }
 
 crate::record!(CallHead, Caller);
 
-/// A path parameter that routes a request without a token: `TENANT.REGION.rest`. A name that is no
-/// plain word stands as `~` and its bytes in hexadecimal.
+/// Builds a path parameter that routes a request without a token: `TENANT.REGION.rest`. A tenant
+/// name with characters other than `A-Za-z0-9_-` is written as `~` followed by its bytes in hex.
 #[must_use]
 pub fn locator(tenant: &TenantId, region: Option<RegionId>, rest: &str) -> String {
     let region = region.map(|region| region.0.to_string()).unwrap_or_else(|| "any".into());
@@ -76,7 +77,7 @@ pub fn locator(tenant: &TenantId, region: Option<RegionId>, rest: &str) -> Strin
     format!("~{}.{region}.{rest}", HEXLOWER.encode(name))
 }
 
-/// The inverse of [`locator`].
+/// Parses the output of [`locator`].
 #[must_use]
 pub fn locate(locator: &str) -> Option<(TenantId, Option<RegionId>, &str)> {
     let (tenant, rest) = locator.split_once('.')?;

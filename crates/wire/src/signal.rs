@@ -1,29 +1,29 @@
-//! What members tell each other in passing: never stored, lost under load, and never before a message
-//! (DESIGN 3.11).
+//! Ephemeral signals between members. They are never stored, may be dropped under load, and never
+//! take priority over messages.
 
 use serde::{Deserialize, Serialize};
 
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{ConversationId, UserId};
 
-/// A signal in a conversation.
+/// An ephemeral signal in a conversation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Signal {
-    /// The user is writing, or has stopped.
+    /// The user started or stopped typing.
     Typing {
-        /// False: they have stopped.
+        /// `false` if the user stopped typing.
         active: bool,
     },
-    /// The user has read, or a device of theirs has got, all up to a message.
+    /// The user read, or one of their devices received, all messages up to a `seq`.
     Receipt {
-        /// False: a device has got it.
+        /// `true` for a read receipt, `false` for a delivery receipt.
         read: bool,
-        /// The message.
+        /// The `seq` of the message.
         seq: u64,
-        /// Only the user's other sessions are told.
+        /// If set, only the user's other sessions are notified.
         private: bool,
     },
-    /// Of a newer node.
+    /// A variant from a newer node.
     Unknown(Unknown),
 }
 
@@ -54,15 +54,15 @@ impl Numbered for Signal {
 
 numbered!(Signal);
 
-/// A signal on its way to those who watch the conversation.
+/// A signal as delivered to the watchers of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Signalled {
-    /// Where.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// Who.
+    /// The user.
     pub user: UserId,
-    /// What.
+    /// The signal.
     pub signal: Signal,
 }
 

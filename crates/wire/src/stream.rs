@@ -1,19 +1,19 @@
-//! Frames between nodes, by direction. The mesh delimits them; [`codec`](crate::codec) says how
-//! they grow.
+//! Frames between nodes, by direction. The mesh delimits them, and [`codec`](crate::codec) defines
+//! their compatibility rules.
 //!
-//! | stream | asks | answers |
+//! | Stream | Requests | Responses |
 //! |---|---|---|
-//! | of a shard | [`ToOwner`]: commands, queries, watches | [`FromOwner`]: replies and the feed |
-//! | of a feed, to or from its relay | [`ToOwner`]: watches | [`FromOwner`]: the feed |
+//! | shard | [`ToOwner`]: commands, queries, watches | [`FromOwner`]: replies and the feed |
+//! | feed, to or from a relay | [`ToOwner`]: watches | [`FromOwner`]: the feed |
 //! | control | [`NodeRequest`] | [`NodeReply`] |
-//! | of presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
-//! | of a replica | [`ToReplica`]: queries of what its region has | [`FromOwner`]: the reply |
-//! | of a service | [`CallFrame`]: one call | [`CallFrame`]: its reply |
+//! | presence, between edges | [`ToPresenceHub`] | [`FromPresenceHub`] |
+//! | replica | [`ToReplica`]: queries of region-local data | [`FromOwner`]: the reply |
+//! | service | [`CallFrame`]: one call | [`CallFrame`]: its reply |
 //!
-//! Every stream begins with a [`StreamHeader`]; the first stream of a link carries [`Notice`]s.
+//! Every stream starts with a [`StreamHeader`]. The first stream of a link carries [`Notice`]s.
 //!
-//! A frame of a kind that the reader does not know is ignored when its sender marked it
-//! [skippable](crate::codec::SKIPPABLE); otherwise the reader answers `Unsupported`, and the sender
+//! A reader ignores a frame of an unknown kind if the sender marked it
+//! [skippable](crate::codec::SKIPPABLE). Otherwise it responds with `Unsupported` and the sender
 //! falls back.
 
 mod control;
@@ -36,23 +36,22 @@ pub use replica::{AsOf, ToReplica};
 pub use service::CallFrame;
 pub use to_owner::ToOwner;
 
-/// The number of `Unsupported`, in every direction.
+/// The kind of `Unsupported` in every direction.
 const UNSUPPORTED: u16 = 0;
 
-/// Gives a kind of frame its bytes.
 macro_rules! frame {
     ($type:ident) => {
         impl $type {
-            /// Head and fields.
+            /// Encodes the frame as its header followed by its fields.
             #[must_use]
             pub fn to_bytes(&self) -> bytes::Bytes {
                 $crate::codec::to_frame(self)
             }
 
-            /// The inverse of `to_bytes`.
+            /// Decodes the output of `to_bytes`.
             ///
             /// # Errors
-            /// When the bytes are not a frame, or a known kind lacks a field.
+            /// Fails if the bytes are not a frame, or if a known kind is missing a required field.
             pub fn from_bytes(bytes: &[u8]) -> Result<Self, $crate::codec::CodecError> {
                 $crate::codec::from_frame(bytes)
             }

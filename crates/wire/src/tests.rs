@@ -1,4 +1,4 @@
-//! Every form that is stored or sent: its bytes, and how it grows.
+//! Golden encodings and version compatibility of every stored or transmitted type.
 
 mod golden;
 mod growth;

@@ -1,9 +1,9 @@
-//! What two versions of the program agree on, so that nodes are upgraded one by one.
+//! Version and feature negotiation for rolling upgrades.
 //!
-//! A major version is agreed in TLS ([`ALPN`]). Within it every node tells its [`Features`] when a
-//! link or a stream is opened. A frame that an older node lacks names its feature
-//! ([`needs`](crate::stream::ToOwner::needs)). The sender asks whether the peer has it. If not, the
-//! sender refuses or waits; it sends nothing that the peer would misunderstand.
+//! The major version is negotiated in TLS ([`ALPN`]). Within a major version, each node advertises
+//! its [`Features`] when it opens a link or a stream. A frame that older nodes do not support
+//! declares the feature that it [`needs`](crate::stream::ToOwner::needs). If the peer does not have
+//! that feature, the sender rejects the request or waits instead of sending the frame.
 
 mod needs;
 
@@ -16,43 +16,44 @@ use serde::{Deserialize, Deserializer, Serialize};
 use crate::ErrorCode;
 use crate::command::Refusal;
 
-/// TLS application protocol of the mesh: its major version.
+/// The mesh's TLS application protocol, which includes its major version.
 pub const ALPN: &[u8] = b"hearth-mesh/1";
 
-/// Features in one set; a set with more is malformed.
+/// Maximum number of features in a set. A larger set is malformed.
 pub const FEATURES_MAX: usize = 256;
 
-/// After this the refused may ask again: an upgrade takes minutes.
+/// Retry delay for a request that needs a missing feature. An upgrade takes minutes.
 const UPGRADE_RETRY_MS: u64 = 1_000;
 
-/// What this program can do and an older one of the same major version cannot.
+/// A capability that older releases of the same major version do not have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Feature {
-    /// A conversation moves to another home.
+    /// Moving a conversation to another home.
     Moves,
-    /// Messages are edited, deleted and reacted to.
+    /// Edits, deletions and reactions.
     Amendments,
-    /// Members tell each other that they are writing.
+    /// Ephemeral signals such as typing indicators.
     Signals,
-    /// Groups have settings, pins and invite links; threads have pages.
+    /// Group settings, pins, invite links and thread pages.
     Groups,
-    /// Users have profiles, settings and blocks.
+    /// Profiles, user settings and blocks.
     People,
-    /// Edges tell each other who is there.
+    /// Presence exchange between edges.
     Presence,
-    /// Cores answer from the rows of their region what others serve.
+    /// Reads from a region-local replica of conversations that are served elsewhere.
     Replicas,
-    /// Conversations of the kind `channel`. An older node cannot read their ids.
+    /// Conversations of kind `channel`. An older node cannot parse their ids.
     Channels,
-    /// Nodes report to the consoles of others.
+    /// Status reports to the consoles of other nodes.
     Reports,
-    /// Services keep tables, and speak for users. An older node cannot read the ids of tables.
+    /// Service tables, and services that act on behalf of users. An older node cannot parse table
+    /// ids.
     Services,
 }
 
 impl Feature {
-    /// All that this program knows.
+    /// All features that this version supports.
     pub const ALL: [Self; 10] = [
         Self::Moves,
         Self::Amendments,
@@ -66,7 +67,7 @@ impl Feature {
         Self::Services,
     ];
 
-    /// Its number on the wire. Numbers are never reused.
+    /// Returns the feature's number on the wire. Numbers are never reused.
     #[must_use]
     pub fn number(self) -> u16 {
         match self {
@@ -83,7 +84,7 @@ impl Feature {
         }
     }
 
-    /// Its name in configs, logs and refusals.
+    /// Returns the name used in configuration, logs and errors.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -107,47 +108,48 @@ impl fmt::Display for Feature {
     }
 }
 
-/// The features of a node. Features of a newer program stay in the set and are never asked for.
+/// The set of features that a node supports. Features from newer versions are preserved but never
+/// queried.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub struct Features(BTreeSet<u16>);
 
 impl Features {
-    /// Everything that this program can do.
+    /// Returns all features that this version supports.
     #[must_use]
     pub fn all() -> Self {
         Feature::ALL.into_iter().collect()
     }
 
-    /// Everything but these, as an older program has it.
+    /// Returns all features except `withheld`, to emulate an older version.
     #[must_use]
     pub fn all_but(withheld: &[Feature]) -> Self {
         Feature::ALL.into_iter().filter(|feature| !withheld.contains(feature)).collect()
     }
 
-    /// Whether the node has it.
+    /// Returns whether the set contains the feature.
     #[must_use]
     pub fn has(&self, feature: Feature) -> bool {
         self.0.contains(&feature.number())
     }
 
-    /// Tells peers that this node answers calls to a [service](crate::service::NAMES).
+    /// Advertises that this node handles calls to a [service](crate::service::NAMES).
     pub fn offer(&mut self, service: &str) {
         self.0.extend(offer_number(service));
     }
 
-    /// Whether the node answers calls to this service.
+    /// Returns whether the node handles calls to the service.
     #[must_use]
     pub fn offers(&self, service: &str) -> bool {
         offer_number(service).is_some_and(|number| self.0.contains(&number))
     }
 
-    /// What both nodes have.
+    /// Returns the intersection of two sets.
     #[must_use]
     pub fn shared_with(&self, other: &Self) -> Self {
         Self(self.0.intersection(&other.0).copied().collect())
     }
 
-    /// The feature among what a frame `needs` that is not in the set.
+    /// Returns the required feature if it is missing from the set.
     #[must_use]
     pub fn lack(&self, needs: Option<Feature>) -> Option<Feature> {
         needs.filter(|feature| !self.has(*feature))
@@ -176,7 +178,7 @@ impl<'de> Deserialize<'de> for Features {
     }
 }
 
-/// Names; numbers where this program knows none.
+/// Prints feature names, or numbers for features that this version does not recognize.
 impl fmt::Display for Features {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (n, number) in self.0.iter().enumerate() {
@@ -190,11 +192,11 @@ impl fmt::Display for Features {
     }
 }
 
-/// The refusal in place of a frame that the other node is too old for. The same request succeeds
-/// once that node is upgraded.
+/// Returns the error for a request that the peer is too old to handle. The same request succeeds
+/// once the peer is upgraded.
 #[must_use]
 pub fn lacking(feature: Feature) -> Refusal {
-    let message = format!("a node on the way lacks the feature \"{feature}\"; try again later");
+    let message = format!("a node on the route lacks the feature \"{feature}\"; try again later");
     let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, message);
     refusal.retry_after_ms = Some(UPGRADE_RETRY_MS);
     refusal
@@ -206,7 +208,7 @@ mod tests {
     use crate::codec;
 
     #[test]
-    fn a_feature_of_a_newer_node_is_kept_and_never_asked_for() {
+    fn unknown_features_are_preserved() {
         let numbers: BTreeSet<u16> = [Feature::Moves.number(), 999].into();
         let mut bytes = Vec::new();
         codec::write(&numbers, &mut bytes);
@@ -217,7 +219,7 @@ mod tests {
     }
 
     #[test]
-    fn a_set_without_a_feature_is_that_of_an_older_node() {
+    fn withheld_features_are_reported_as_missing() {
         let older = Features::all_but(&[Feature::Moves]);
         assert!(!older.has(Feature::Moves) && Features::all().has(Feature::Moves));
         assert_eq!(
@@ -229,14 +231,14 @@ mod tests {
     }
 
     #[test]
-    fn features_without_end_are_malformed() {
+    fn oversized_feature_set_is_rejected() {
         let numbers: BTreeSet<u16> = (0..=256).collect();
         let bytes = postcard::to_stdvec(&numbers).unwrap();
         assert!(postcard::from_bytes::<Features>(&bytes).is_err());
     }
 
     #[test]
-    fn numbers_and_names_of_features_are_their_own() {
+    fn feature_numbers_and_names_are_unique() {
         let numbers: BTreeSet<u16> = Feature::ALL.map(Feature::number).into();
         let names: BTreeSet<&str> = Feature::ALL.map(Feature::name).into();
         assert_eq!((numbers.len(), names.len()), (Feature::ALL.len(), Feature::ALL.len()));

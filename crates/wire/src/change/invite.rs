@@ -1,27 +1,27 @@
-//! Invite links to a group.
+//! Group invite links.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{InviteKey, UserId};
 
-/// An invite link, as the home of its group knows it.
+/// An invite link as stored by the group's home shard.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Invite {
-    /// Which of the group's invites. When there are many, a new one takes the number of one that is
-    /// over.
+    /// Index among the group's invites. Once there are many, a new invite reuses the index of one
+    /// that is no longer valid.
     pub number: u16,
-    /// Of its code.
+    /// The hash of the invite code.
     pub key: InviteKey,
-    /// Who made it.
+    /// The user who created the invite.
     pub by: UserId,
-    /// Milliseconds since 1970, by the owner's clock.
+    /// Expiry in Unix milliseconds, by the owner's clock.
     pub expires_at_ms: u64,
-    /// So many users may join by it; none: any number.
+    /// Maximum number of users who may join with the invite. `None` means unlimited.
     pub max_uses: Option<u32>,
-    /// So many have.
+    /// Number of users who have joined with the invite.
     pub uses: u32,
-    /// It is worth nothing any more.
+    /// Whether the invite has been revoked.
     pub revoked: bool,
 }
 
@@ -29,9 +29,9 @@ pub struct Invite {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct InvitesChanged {
-    /// Who asked for it.
+    /// The user who requested the change.
     pub by: UserId,
-    /// Those that came or were revoked, as they are now.
+    /// The current state of the invites that were created or revoked.
     pub invites: Vec<Invite>,
 }
 

@@ -1,4 +1,4 @@
-//! A conversation comes into being.
+//! Conversation creation.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -10,11 +10,11 @@ use crate::ids::{ConversationKind, TenantId, UserId};
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Created {
-    /// Whose conversation it is.
+    /// The tenant that the conversation belongs to.
     pub tenant: TenantId,
-    /// A group's name.
+    /// The name of the group, if the conversation is one.
     pub name: Option<SmolStr>,
-    /// Who asked for it; owner of a group.
+    /// The creator, who becomes the owner of a group.
     pub by: UserId,
     /// All members with their roles, the creator included, sorted by user id.
     pub members: Vec<(UserId, Role)>,
@@ -22,9 +22,8 @@ pub struct Created {
 
 crate::record!(Created);
 
-/// The kind of a conversation and its display facts, derived from its id and its [`Created`] event.
 impl Created {
-    /// The role a creator gets in a conversation of this kind.
+    /// Returns the role of the creator in a conversation of the given kind.
     #[must_use]
     pub fn creator_role(kind: ConversationKind) -> Role {
         match kind {

@@ -1,40 +1,40 @@
-//! Members come, go, or get another role.
+//! Membership and role changes.
 
 use serde::{Deserialize, Serialize};
 
 use super::Invite;
 use crate::ids::UserId;
 
-/// What a member may do.
+/// A member's role in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum Role {
-    /// Reads and writes.
+    /// Can read and post.
     Member,
-    /// Adds and removes members too.
+    /// Can also add and remove members.
     Admin,
-    /// Gives and takes roles too.
+    /// Can also assign roles.
     Owner,
 }
 
-/// See [`Event::MembersChanged`]. All three lists are sorted and hold only what really changed.
+/// See [`Event::MembersChanged`]. The three lists are sorted and contain only actual changes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MembersChanged {
-    /// Who asked for it.
+    /// The user who requested the change.
     pub by: UserId,
-    /// Now in, with this role.
+    /// Added members and their roles.
     pub added: Vec<(UserId, Role)>,
-    /// Now out.
+    /// Removed members.
     pub removed: Vec<UserId>,
-    /// Still in, with another role.
+    /// Existing members whose role changed, with the new role.
     pub roles: Vec<(UserId, Role)>,
-    /// Head of the messages at that moment; an added member joined at the next one.
+    /// The latest `seq` at the time of the change. Added members join at the next one.
     pub head_seq: u64,
-    /// Members after it.
+    /// Number of members after the change.
     #[serde(default)]
     pub member_count: u32,
-    /// The invite by which a user joined, with this use counted.
+    /// The invite with which a user joined, including this use.
     #[serde(default)]
     pub invite: Option<Invite>,
 }

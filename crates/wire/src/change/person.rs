@@ -1,5 +1,4 @@
-//! Entries of a user's own stream about the user: profile, blocks, and what they want of their
-//! conversations.
+//! User stream events about the user: profile, blocks and per-conversation settings.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -7,15 +6,15 @@ use smol_str::SmolStr;
 use crate::ids::{ConversationId, Epoch, UserId};
 use crate::person::{ConversationSettings, Profile, UserSettings};
 
-/// A place in the history of a user's own stream. The later one is the greater, also when a region
-/// was lost and numbers began again at a lower one: an epoch never falls.
+/// A position in the history of a user stream. Later positions compare greater even if `ver`
+/// restarted lower after the loss of a region, because the epoch never decreases.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 pub struct Since {
-    /// Of the change, as clients see it.
+    /// The client-visible epoch of the change.
     pub epoch: Epoch,
-    /// Of the change.
+    /// The `ver` of the change.
     pub ver: u64,
 }
 
@@ -23,15 +22,16 @@ pub struct Since {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct ProfileChanged {
-    /// Whose it is.
+    /// The user whose profile changed.
     pub by: UserId,
-    /// From now on.
+    /// The new profile.
     pub profile: Profile,
-    /// From now on.
+    /// The new settings.
     pub settings: UserSettings,
-    /// Where the user changed it: this change, or the one that is recovered by it.
+    /// Position of the original change: this one, or the one that it recovers.
     pub since: Since,
-    /// What they were called before: the directory forgets it. None: they had said nothing yet.
+    /// The previous display name, which is removed from the directory. `None` if there was no
+    /// profile yet.
     #[serde(default)]
     pub name_before: Option<SmolStr>,
 }
@@ -40,13 +40,13 @@ pub struct ProfileChanged {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Blocked {
-    /// Who wants it.
+    /// The blocking user.
     pub by: UserId,
-    /// Who is blocked.
+    /// The blocked user.
     pub user: UserId,
-    /// False: no longer.
+    /// `true` blocks the user, `false` unblocks them.
     pub active: bool,
-    /// Where `by` has said so in their own stream.
+    /// Position of the change in the user stream of `by`.
     pub since: Since,
 }
 
@@ -54,11 +54,11 @@ pub struct Blocked {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Configured {
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// From now on.
+    /// The new settings.
     pub settings: ConversationSettings,
-    /// As in [`ProfileChanged`].
+    /// See [`ProfileChanged::since`].
     pub since: Since,
 }
 
@@ -66,13 +66,13 @@ pub struct Configured {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Listed {
-    /// With this begins everything that anyone is found by here.
+    /// The initial letter of every name and id in this directory.
     pub letter: char,
-    /// Who.
+    /// The user.
     pub user: UserId,
-    /// What they are called now; it may begin with another letter.
+    /// The current display name, which may start with a different letter.
     pub display_name: SmolStr,
-    /// Where they have said so in their own stream.
+    /// Position of the profile change in the user stream.
     pub since: Since,
 }
 

@@ -7,9 +7,8 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
 use super::Change;
 use crate::codec::{CodecError, Record as _};
 
-/// A change that was decided, and its bytes as the node that decided it wrote them. It is stored
-/// and passed on as these bytes: it is encoded once, and keeps fields of a newer version that its
-/// reader does not know.
+/// A change together with its original encoding. The bytes are stored and forwarded unmodified, so
+/// a change is encoded only once and keeps fields that an older reader does not recognize.
 #[derive(Clone)]
 pub struct Recorded {
     change: Change,
@@ -17,7 +16,7 @@ pub struct Recorded {
 }
 
 impl Recorded {
-    /// Keeps the bytes.
+    /// Decodes a change and retains its bytes.
     ///
     /// # Errors
     /// See [`Change::from_bytes`].
@@ -25,13 +24,13 @@ impl Recorded {
         Ok(Self { change: Change::from_bytes(&bytes)?, bytes })
     }
 
-    /// [`Change::to_bytes`], perhaps with more behind it.
+    /// Returns the encoded change, including any trailing fields from a newer version.
     #[must_use]
     pub fn bytes(&self) -> &Bytes {
         &self.bytes
     }
 
-    /// The change, without its bytes.
+    /// Returns the change and drops the bytes.
     #[must_use]
     pub fn into_change(self) -> Change {
         self.change
@@ -53,7 +52,6 @@ impl Deref for Recorded {
     }
 }
 
-/// The bytes say all.
 impl PartialEq for Recorded {
     fn eq(&self, other: &Self) -> bool {
         self.bytes == other.bytes
@@ -68,7 +66,7 @@ impl fmt::Debug for Recorded {
     }
 }
 
-/// The form of [`Change`] inside other forms.
+/// Uses the same encoding as a nested [`Change`].
 impl Serialize for Recorded {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         to.serialize_bytes(&self.bytes)

@@ -1,14 +1,14 @@
-//! A conversation moves from one shard to another.
+//! Moving a conversation between shards.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::{Epoch, ShardId, Slot};
 
-/// In which shard a conversation is. Of two placements of one conversation the one with the higher
-/// `n` is the later.
+/// The shard that holds a conversation. Of two placements of one conversation, the one with the
+/// higher `generation` is more recent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Home {
-    /// How often it has moved; 0: it is where it was born.
+    /// Number of times the conversation has moved. 0 means that it is in its original shard.
     pub generation: u64,
     /// The shard.
     pub shard: ShardId,
@@ -18,13 +18,13 @@ pub struct Home {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MovedOut {
-    /// Where it goes.
+    /// The destination.
     pub to: Home,
-    /// Number of its last message.
+    /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
-    /// The last shards that it has been in, this one included, oldest first: all in which anybody
-    /// may still ask what a send became. Only in class `region`: a shard of the other class never
-    /// forks.
+    /// The most recent shards that held the conversation, oldest first and including this one: all
+    /// in which the outcome of a send may still be looked up. Only set for single-region
+    /// conversations, because multi-region shards never fork.
     pub tenures: Vec<Tenure>,
 }
 
@@ -32,30 +32,31 @@ pub struct MovedOut {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MovedIn {
-    /// Where it is now.
+    /// The new placement.
     pub here: Home,
-    /// The shard that it comes from.
+    /// The source shard.
     pub from: ShardId,
-    /// The epoch that clients see is this plus the epoch of the shard, from here on: it was the
-    /// epoch of [`Event::MovedOut`], so what comes is higher than all that was.
+    /// From this change on, the client-visible epoch is this value plus the shard's epoch. It
+    /// equals the epoch of [`Event::MovedOut`], so the visible epoch keeps increasing.
     pub epoch_base: Epoch,
-    /// As in [`MovedOut`].
+    /// See [`MovedOut::tenures`].
     pub tenures: Vec<Tenure>,
 }
 
-/// A time that a conversation spent in one shard, and what of that shard's log counts.
+/// A period that a conversation spent in one shard, and the part of that shard's log that is valid.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Tenure {
-    /// Which.
+    /// The shard.
     pub shard: ShardId,
-    /// As clients see them, the epochs of this stay are higher than this,
+    /// Exclusive lower bound of the client-visible epochs in this period.
     pub after: Epoch,
-    /// and not higher than this.
+    /// Inclusive upper bound of the client-visible epochs in this period.
     pub until: Epoch,
-    /// When it ended, milliseconds since 1970.
+    /// When the period ended, in Unix milliseconds.
     pub ended_ts_ms: u64,
-    /// The first slot of each epoch of the shard, as of the end: a row of another epoch is void.
+    /// The first slot of each of the shard's epochs when the period ended. Rows written in any
+    /// other epoch are invalid.
     pub starts: Vec<(Epoch, Slot)>,
 }
 

@@ -1,4 +1,4 @@
-//! A message is edited, deleted or pinned, or somebody reacts to it.
+//! Edits, deletions, pins and reactions.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -10,23 +10,24 @@ use crate::message::Message;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Revised {
-    /// The message from now on, with its [`revision`](Message::revision). Deleted: without content.
+    /// The updated message with its [`revision`](Message::revision). A deleted message has no
+    /// content.
     pub message: Message,
-    /// The `ver` under which the message was sent.
+    /// The `ver` of the original send.
     pub sent_ver: u64,
-    /// The epoch in which it was sent.
+    /// The epoch of the original send.
     pub sent_epoch: Epoch,
-    /// When it was ordered, milliseconds since 1970.
+    /// When the original send was ordered, in Unix milliseconds.
     pub sent_ts_ms: u64,
-    /// The name that its author or an admin gave to this change.
+    /// The idempotency key of the edit or deletion.
     pub client_msg_id: ClientMsgId,
-    /// Of the request: a retry has the same.
+    /// Hash of the request. A retry has the same fingerprint.
     pub fingerprint: u64,
-    /// It was deleted while it was pinned: the pins that are left.
+    /// The remaining pins, if the deleted message was pinned.
     #[serde(default)]
     pub pins: Option<Vec<u64>>,
-    /// It was deleted: the media ids of the attachments that it lost.
-    // Only the last field may be skipped: a new field behind it ends the skipping.
+    /// Media ids of the attachments that a deletion removed.
+    // Only the last field can be skipped. Remove the skip when adding a field after it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub detached: Vec<SmolStr>,
 }
@@ -35,23 +36,24 @@ pub struct Revised {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Reacted {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Who reacts.
+    /// The user who reacted.
     pub by: UserId,
-    /// With what.
+    /// The reaction.
     pub emoji: SmolStr,
-    /// False: the reaction is taken back.
+    /// `true` adds the reaction, `false` removes it.
     pub active: bool,
-    /// Users who react so to this message, after this change.
+    /// Number of users with this reaction on the message after the change.
     pub count: u32,
-    /// The user's own name for this change.
+    /// The idempotency key of this change.
     pub client_msg_id: ClientMsgId,
-    /// Of the request: a retry has the same.
+    /// Hash of the request. A retry has the same fingerprint.
     pub fingerprint: u64,
-    /// Who sent the message,
+    /// The sender of the message.
     pub author: UserId,
-    /// and under which name. A recovered message has another `seq`, and the same name.
+    /// The `client_msg_id` of the message. Unlike `seq`, it is preserved when the message is
+    /// recovered.
     pub sent_as: ClientMsgId,
 }
 
@@ -59,17 +61,18 @@ pub struct Reacted {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Pinned {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Who pins it.
+    /// The user who pinned or unpinned the message.
     pub by: UserId,
-    /// False: it is no longer pinned.
+    /// `true` pins the message, `false` unpins it.
     pub pinned: bool,
-    /// All pinned messages after this change, the one pinned last at the end.
+    /// All pinned messages after this change, in the order in which they were pinned.
     pub pins: Vec<u64>,
-    /// Who sent the message,
+    /// The sender of the message.
     pub author: UserId,
-    /// and under which name. A recovered message has another `seq`, and the same name.
+    /// The `client_msg_id` of the message. Unlike `seq`, it is preserved when the message is
+    /// recovered.
     pub sent_as: ClientMsgId,
 }
 

@@ -1,4 +1,4 @@
-//! What the members of a group agree on: its name, its topic, who posts, who lets others in.
+//! Group settings: name, topic, avatar, and the post and join policies.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -6,47 +6,47 @@ use smol_str::SmolStr;
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{Epoch, UserId};
 
-/// Who posts in a group.
+/// The members who may post in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PostPolicy {
-    /// Every member.
+    /// All members.
     #[default]
     All,
-    /// Admins and owners.
+    /// Admins and owners only.
     Admins,
 }
 
-/// Who makes invite links to a group.
+/// The members who may create invite links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum JoinPolicy {
-    /// Admins and owners.
+    /// Admins and owners only.
     #[default]
     Invite,
-    /// Every member.
+    /// All members.
     Link,
 }
 
-/// One setting of a group, with its value.
+/// A group setting and its value.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Setting {
-    /// 1..256 bytes.
+    /// The group name, 1 to 256 bytes.
     Name(SmolStr),
-    /// What it is about; empty: nothing is said.
+    /// The topic. Empty means none.
     Topic(SmolStr),
-    /// Its picture; empty: none.
+    /// The media id of the avatar. Empty means none.
     AvatarMediaId(SmolStr),
     /// See [`PostPolicy`].
     PostPolicy(PostPolicy),
     /// See [`JoinPolicy`].
     JoinPolicy(JoinPolicy),
-    /// Of a newer node, or a value that only a newer node knows.
+    /// A setting or value from a newer version.
     Unknown(Unknown),
 }
 
 impl Setting {
-    /// Its number: a group has one value for each.
+    /// Returns the setting's number on the wire. A group has one value per number.
     #[must_use]
     pub fn kind(&self) -> u16 {
         match self {
@@ -103,12 +103,12 @@ numbered!(Setting);
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct SettingsChanged {
-    /// Who asked for it.
+    /// The user who requested the change.
     pub by: UserId,
-    /// Those that really changed, in the order of their kinds.
+    /// The settings that actually changed, ordered by kind.
     pub settings: Vec<Setting>,
-    /// Appended again after the loss and return of a region: the epoch in which it was decided
-    /// first. What was set here since then counts more.
+    /// If the change was salvaged after a region was lost and returned, the epoch in which it was
+    /// first committed. Settings written since then take precedence.
     pub recovered_from: Option<Epoch>,
 }
 

@@ -1,4 +1,4 @@
-//! An entry of a table: the durable state of a service.
+//! Table entries, which hold the durable state of services.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -11,17 +11,17 @@ use crate::ids::TenantId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Stored {
-    /// The table's tenant.
+    /// The tenant that owns the table.
     pub tenant: TenantId,
-    /// The table's name; empty in a user's own stream.
+    /// The table name. Empty in a user stream.
     pub table: SmolStr,
-    /// Unique in the table.
+    /// The key, unique within the table.
     pub key: SmolStr,
-    /// None: the entry is deleted.
+    /// The value, or `None` if the entry was deleted.
     pub value: Option<Bytes>,
-    /// The writer's random number for this write. A conditional write compares it.
+    /// A random number chosen by the writer. Conditional writes compare it.
     pub etag: u64,
-    /// Where it was first written. A salvage keeps the later of two writes.
+    /// Position of the original write. Salvage keeps the later of two writes.
     pub since: Since,
 }
 

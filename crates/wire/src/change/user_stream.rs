@@ -1,5 +1,4 @@
-//! Entries of a user's own stream: the conversations they joined and left, and which of them are
-//! active.
+//! User stream events that track which conversations a user belongs to and their activity.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -10,13 +9,13 @@ use crate::ids::ConversationId;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Joined {
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// A group's name.
+    /// The name of the group, if the conversation is one.
     pub name: Option<SmolStr>,
-    /// First seq that they may count as unread.
+    /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
-    /// The `ver` of the change, in that conversation, that made them a member.
+    /// The `ver` at which the user was added to that conversation.
     pub at_ver: u64,
 }
 
@@ -24,9 +23,9 @@ pub struct Joined {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Left {
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// The `ver` of the change, in that conversation, that removed them.
+    /// The `ver` at which the user was removed from that conversation.
     pub at_ver: u64,
 }
 
@@ -38,17 +37,18 @@ pub struct Active {
     pub conversations: Vec<Activity>,
 }
 
-/// What a user's own stream was told of a conversation's last message.
+/// The latest message of a conversation, as reported to a user stream.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Activity {
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// Number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// When it was ordered, milliseconds since 1970.
+    /// When the change was ordered, in Unix milliseconds.
     pub ts_ms: u64,
-    /// Later messages up to this time are not told. [`Activity::ts_ms`]: the next one is.
+    /// Further messages up to this time are not reported. If it equals [`Activity::ts_ms`], the
+    /// next message is reported.
     pub until_ms: u64,
 }
 

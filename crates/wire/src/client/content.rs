@@ -1,5 +1,5 @@
-//! What a sender writes, as JSON: the payload of `message.send`, and a part of everything else that
-//! holds a message.
+//! The sender-supplied part of a message as JSON. It is the payload of `message.send` and is
+//! flattened into every other type that contains a message.
 
 use std::collections::BTreeMap;
 
@@ -12,58 +12,60 @@ use crate::ids::{ClientMsgId, UserId};
 use crate::limits;
 use crate::message::Attachment;
 
-/// What a sender writes. A field that is added here is in every form of a message.
+/// The sender-supplied content of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MessageContent {
-    /// UTF-8, 1..16384 bytes. Empty when the message has a `body_kind`, or only attachments.
+    /// The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a
+    /// `body_kind`, or was deleted.
     pub body: String,
-    /// The seq it replies to.
+    /// The `seq` of the message that this one replies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reply_to: Option<u64>,
-    /// The seq that started its thread.
+    /// The `seq` of the thread's root message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub thread: Option<u64>,
-    /// Users it mentions.
+    /// Ids of the mentioned users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub mentions: Vec<String>,
-    /// The sender's own JSON.
+    /// Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta: Option<Meta>,
-    /// Its files, at most 10.
+    /// Attached files. In a send, each must be ready and readable by the sender.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub attachments: Vec<AttachmentPayload>,
 }
 
-/// A file of a message. In a send only `media_id` counts; a delivered message has the rest too.
+/// A file attached to a message. A send needs only `media_id`. A delivered message also has the
+/// name, type and size, but never a URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AttachmentPayload {
-    /// `GET /v1/media/{id}` gives its URL.
+    /// The file's id. `GET /v1/media/{id}` returns its URL.
     pub media_id: String,
-    /// As its uploader gave it.
+    /// The file name given by the uploader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// Detected from the content.
+    /// The media type, detected from the content.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub content_type: Option<String>,
-    /// The size of the download.
+    /// The download size in bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub bytes: Option<u64>,
-    /// Of an image, pixels.
+    /// Image width in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub width: Option<u32>,
-    /// Of an image, pixels.
+    /// Image height in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<u32>,
 }
 
 impl AttachmentPayload {
-    /// For a send.
+    /// Creates an attachment reference for a send.
     #[must_use]
     pub fn new(media_id: impl Into<String>) -> Self {
         Self { media_id: media_id.into(), ..Self::default() }
     }
 
-    /// As clients see it.
+    /// Converts a stored attachment to its client representation.
     #[must_use]
     pub fn of(attachment: &Attachment) -> Self {
         let Attachment { media_id, name, content_type, bytes, width, height } = attachment;
@@ -79,20 +81,19 @@ impl AttachmentPayload {
     }
 }
 
-/// Any JSON value, to the byte as its sender wrote it: the order of keys, the digits of numbers,
-/// the white space.
+/// A JSON value preserved byte for byte, including key order, number formatting and whitespace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
 pub struct Meta(Box<RawValue>);
 
 impl Meta {
-    /// None when the text is no JSON.
+    /// Returns `None` if the text is not valid JSON.
     #[must_use]
     pub fn new(text: String) -> Option<Self> {
         RawValue::from_string(text).ok().map(Self)
     }
 
-    /// As its sender wrote it.
+    /// Returns the original JSON text.
     #[must_use]
     pub fn text(&self) -> &str {
         self.0.get()
@@ -108,16 +109,16 @@ impl PartialEq for Meta {
 impl Eq for Meta {}
 
 impl MessageContent {
-    /// The names of its fields.
+    /// The JSON field names.
     const FIELDS: [&str; 6] = ["body", "reply_to", "thread", "mentions", "meta", "attachments"];
 
-    /// A text and nothing else.
+    /// Creates a text-only message.
     #[must_use]
     pub fn text(body: impl Into<String>) -> Self {
         Self { body: body.into(), ..Self::default() }
     }
 
-    /// As clients see a draft, or the draft of a message.
+    /// Converts a draft to its client representation.
     #[must_use]
     pub fn of(draft: &Draft) -> Self {
         Self {
@@ -130,10 +131,10 @@ impl MessageContent {
         }
     }
 
-    /// Checks the limits that need no knowledge of the conversation.
+    /// Converts to a draft, checking the limits that do not depend on the conversation.
     ///
     /// # Errors
-    /// `bad_request` or `too_large`, with words for people.
+    /// Returns `bad_request` or `too_large` with a human-readable message.
     pub fn into_draft(self, client_msg_id: ClientMsgId) -> Result<Draft, (ErrorCode, String)> {
         let Self { body, reply_to, thread, mentions, meta, attachments } = self;
         let too_large = |message| Err((ErrorCode::TooLarge, message));
@@ -141,13 +142,13 @@ impl MessageContent {
             return Err((ErrorCode::BadRequest, "body is empty".into()));
         }
         if body.len() > limits::BODY_BYTES {
-            return too_large(format!("body is over {} bytes", limits::BODY_BYTES));
+            return too_large(format!("body exceeds {} bytes", limits::BODY_BYTES));
         }
         if mentions.len() > limits::MENTIONS {
             return too_large(format!("more than {} mentions", limits::MENTIONS));
         }
         if meta.as_ref().is_some_and(|meta| meta.text().len() > limits::META_BYTES) {
-            return too_large(format!("meta is over {} bytes", limits::META_BYTES));
+            return too_large(format!("meta exceeds {} bytes", limits::META_BYTES));
         }
         let mentions = mentions
             .iter()
@@ -163,7 +164,7 @@ impl MessageContent {
     }
 }
 
-/// The content in a JSON object, and the object's other fields.
+/// Splits a JSON object into the message content and the remaining fields.
 pub(super) fn split(object: &str) -> serde_json::Result<(MessageContent, Fields<'_>)> {
     let content = serde_json::from_str(object)?;
     let mut fields: Fields<'_> = serde_json::from_str(object)?;
@@ -173,24 +174,24 @@ pub(super) fn split(object: &str) -> serde_json::Result<(MessageContent, Fields<
 
 pub(super) type Fields<'a> = BTreeMap<String, &'a RawValue>;
 
-/// Why the fields beside the content are not read. Of an unknown one all names are listed, those of
-/// the content too.
+/// Formats an error from parsing the remaining fields. For an unknown field, the content fields are
+/// added to the list of expected names.
 pub(super) fn explain(error: &serde_json::Error) -> String {
     let why = error.to_string();
     if !why.starts_with("unknown field") {
         return why;
     }
-    format!("{why}, or of the message: `{}`", MessageContent::FIELDS.join("`, `"))
+    format!("{why}, or a message field: `{}`", MessageContent::FIELDS.join("`, `"))
 }
 
-/// Makes JSON objects of structs that derive serde's traits with `#[serde(remote = "Self")]` and
-/// have a field `content`, whose fields stand among their own. (Where serde's `flatten` reads, it
-/// loses the text of `meta`.)
+/// Implements serde's traits for structs that derive them with `#[serde(remote = "Self")]` and have
+/// a flattened `content` field. Deserializing through serde's `flatten` would lose the original
+/// text of `meta`.
 macro_rules! with_content {
     ($($type:ident),+ $(,)?) => {$(
         impl serde::Serialize for $type {
             fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-                // Not the trait's: the one that `remote` made.
+                // Calls the inherent function generated by `remote`, not the trait method.
                 $type::serialize(self, to)
             }
         }
@@ -216,7 +217,7 @@ mod tests {
     use crate::client::http::PostMessage;
 
     #[test]
-    fn the_names_of_the_fields_are_those_that_are_printed() {
+    fn field_list_matches_the_serialized_fields() {
         let content = MessageContent {
             body: "hi".into(),
             reply_to: Some(1),
@@ -233,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn an_object_is_read_with_its_content_and_nothing_beside() {
+    fn flattened_content_round_trips_and_invalid_objects_are_rejected() {
         let meta = r#"{ "z":1180591620717411303424, "a":[1.0, 1e400],"z2" :null}"#;
         let object = format!(
             r#"{{"body":"hi","meta":{meta},"conversation_id":"c","mentions":["bob"],"client_msg_id":"m"}}"#
@@ -256,7 +257,7 @@ mod tests {
     }
 
     #[test]
-    fn an_unknown_field_is_refused_with_the_names_of_all_that_are_known() {
+    fn unknown_field_error_lists_all_known_fields() {
         let post = r#"{"text":"hi","body":"hi","client_msg_id":"m","conversation_id":"c"}"#;
         let error = serde_json::from_str::<PostMessage>(post).unwrap_err().to_string();
         for name in ["text", "conversation_id", "client_msg_id", "body", "reply_to", "meta"] {

@@ -1,4 +1,4 @@
-//! Conversations and who is in them, as clients are told.
+//! Client representations of conversations and their members.
 
 use std::collections::BTreeMap;
 
@@ -8,72 +8,72 @@ use smol_str::SmolStr;
 use crate::change::{Change, Event, JoinPolicy, MembersChanged, PostPolicy, Role, Setting};
 use crate::ids::{ConversationId, ConversationKind, Durability};
 
-/// `GET /v1/groups/{id}`
+/// A conversation of any kind, as seen by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct GroupPayload {
-    /// Which.
+    /// The conversation id.
     pub conversation_id: ConversationId,
-    /// What kind.
+    /// The kind of conversation.
     pub kind: ConversationKind,
-    /// A group's name; null for a direct conversation.
+    /// The group name, or null for a direct conversation.
     pub name: Option<String>,
-    /// Residency zone, by name.
+    /// The residency zone in which the conversation is stored.
     pub zone: String,
-    /// Where it lives, by name.
+    /// The conversation's home region.
     pub home_region: String,
-    /// Where it is served now, by name.
+    /// The region that currently serves the conversation.
     pub acting_region: String,
-    /// Of its messages.
+    /// The durability class of its messages.
     pub durability: Durability,
-    /// Never falls.
+    /// The epoch of the latest change. Never decreases.
     pub epoch: u64,
-    /// Number of its last message.
+    /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
-    /// All its members.
+    /// The total number of members.
     pub member_count: u32,
-    /// A page of them.
+    /// One page of members.
     pub members: Vec<MemberPayload>,
-    /// Ask with `?members_after=` this user for more.
+    /// Pass this as `members_after` to get the next page. Absent on the last page.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub members_next: Option<String>,
-    /// What its members agree on.
+    /// The group's settings and pins.
     #[serde(flatten)]
     pub settings: SettingsPayload,
 }
 
-/// What the members of a conversation agree on.
+/// The group's settings and pins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SettingsPayload {
-    /// What a group is about; null: nothing is said.
+    /// The topic, or null if none is set.
     #[serde(default)]
     pub topic: Option<String>,
-    /// A group's picture; null: none.
+    /// The media id of the group's avatar, or null if none is set.
     #[serde(default)]
     pub avatar_media_id: Option<String>,
-    /// Who posts.
+    /// The members who may post in a group.
     #[serde(default)]
     pub post_policy: PostPolicy,
-    /// Who makes invite links.
+    /// The members who may create invite links.
     #[serde(default)]
     pub join_policy: JoinPolicy,
-    /// Pinned messages, the one pinned last at the end.
+    /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
 }
 
 impl SettingsPayload {
-    /// Of these values; where there is none, the default holds.
+    /// Builds the payload from the given settings, using defaults for the rest.
     #[must_use]
     pub fn new(settings: &[Setting], pins: &[u64]) -> Self {
         let mut payload = Self { pins: pins.to_vec(), ..Self::default() };
-        let said = |text: &SmolStr| (!text.is_empty()).then(|| text.to_string());
+        let non_empty = |text: &SmolStr| (!text.is_empty()).then(|| text.to_string());
         for setting in settings {
             match setting {
-                Setting::Topic(topic) => payload.topic = said(topic),
-                Setting::AvatarMediaId(id) => payload.avatar_media_id = said(id),
+                Setting::Topic(topic) => payload.topic = non_empty(topic),
+                Setting::AvatarMediaId(id) => payload.avatar_media_id = non_empty(id),
                 Setting::PostPolicy(policy) => payload.post_policy = *policy,
                 Setting::JoinPolicy(policy) => payload.join_policy = *policy,
-                // Clients have it beside.
+                // The name is a separate field of the enclosing payload.
                 Setting::Name(_) => {}
                 Setting::Unknown(_) => {}
             }
@@ -82,112 +82,116 @@ impl SettingsPayload {
     }
 }
 
-/// See [`GroupPayload::members`].
+/// A member of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MemberPayload {
-    /// The member.
+    /// The user id.
     pub user_id: String,
-    /// What they may do.
+    /// The member's role.
     pub role: Role,
-    /// First seq that they may count as unread.
+    /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
 }
 
-/// `conversation.joined`: the conversation, and its new member's place in it.
+/// Payload of `conversation.joined`: the conversation and the user's membership in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct JoinedPayload {
-    /// Which.
+    /// The conversation id.
     pub conversation_id: ConversationId,
-    /// What kind.
+    /// The kind of conversation.
     pub kind: ConversationKind,
-    /// A group's name; null for a direct conversation.
+    /// The group name, or null for a direct conversation.
     pub name: Option<String>,
-    /// Residency zone, by name.
+    /// The residency zone in which the conversation is stored.
     pub zone: String,
-    /// Where it lives, by name.
+    /// The conversation's home region.
     pub home_region: String,
-    /// Where it is served now, by name.
+    /// The region that currently serves the conversation.
     pub acting_region: String,
-    /// Of its messages.
+    /// The durability class of its messages.
     pub durability: Durability,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Number of its last message.
+    /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
-    /// All its members.
+    /// The total number of members.
     pub member_count: u32,
-    /// What the user may do.
+    /// The user's role.
     pub role: Role,
-    /// First seq that the user may count as unread.
+    /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
-    /// What its members agree on.
+    /// The group's settings and pins.
     #[serde(flatten)]
     pub settings: SettingsPayload,
 }
 
-/// `conversation.left`
+/// Payload of `conversation.left`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeftPayload {
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Who removed the user; perhaps the user.
+    /// The user who removed the member, which may be the member themselves.
     pub by: String,
 }
 
-/// `conversation.updated`: what changed, and nothing else.
+/// Payload of `conversation.updated`. Absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UpdatedPayload {
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Who asked for it; absent when an operator moved the conversation.
+    /// The user who made the change. Absent if an operator moved the conversation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub by: Option<String>,
-    /// Now in.
+    /// Added members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub added: Vec<AddedPayload>,
-    /// Now out.
+    /// Removed members.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub removed: Vec<String>,
-    /// Still in, with another role.
+    /// Existing members whose role changed, with the new role.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub roles: BTreeMap<String, Role>,
-    /// All members after it.
+    /// Number of members after the change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub member_count: Option<u32>,
-    /// Where it lives now, by name.
+    /// The new home region.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub home_region: Option<String>,
-    /// Where it is served now, by name.
+    /// The region that currently serves the conversation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub acting_region: Option<String>,
-    /// The group's name from now on.
+    /// The new group name.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<String>,
-    /// What it is about from now on; empty: nothing is said.
+    /// The new topic. Empty if it was cleared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub topic: Option<String>,
-    /// Its picture from now on; empty: none.
+    /// The media id of the new avatar. Empty if it was cleared.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub avatar_media_id: Option<String>,
-    /// Who posts from now on.
+    /// The new post policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub post_policy: Option<PostPolicy>,
-    /// Who makes invite links from now on.
+    /// The new join policy.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub join_policy: Option<JoinPolicy>,
-    /// The pinned messages from now on.
+    /// The new list of pinned messages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
 }
 
 impl UpdatedPayload {
-    /// What a change of members, settings or pins says. Of any other change: only its place.
+    /// Builds the payload for a change to members, settings or pins. For any other change only
+    /// `ver` and `epoch` are set.
     #[must_use]
     pub fn new(change: &Change) -> Self {
         let place = Self { ver: change.ver, epoch: change.epoch.0, ..Self::default() };
@@ -202,7 +206,7 @@ impl UpdatedPayload {
         }
     }
 
-    /// A channel tells how many members it has, and names none.
+    /// A channel reports only its member count, never user ids.
     fn with_members(self, kind: ConversationKind, changed: &MembersChanged) -> Self {
         let MembersChanged { by, added, removed, roles, member_count, .. } = changed;
         let member_count = (!added.is_empty() || !removed.is_empty()).then_some(*member_count);
@@ -222,7 +226,7 @@ impl UpdatedPayload {
         }
     }
 
-    /// With these settings, which changed.
+    /// Adds the given changed settings.
     #[must_use]
     pub fn with_settings(mut self, settings: &[Setting]) -> Self {
         for setting in settings {
@@ -239,11 +243,11 @@ impl UpdatedPayload {
     }
 }
 
-/// See [`UpdatedPayload::added`].
+/// A member who was added to a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AddedPayload {
-    /// The member.
+    /// The user id.
     pub user_id: String,
-    /// What they may do.
+    /// The member's role.
     pub role: Role,
 }

@@ -1,111 +1,113 @@
-//! The bodies of `/v1/media`: a client announces a file, uploads it, and completes the upload.
+//! Bodies of `/v1/media`. A client declares a file, uploads it, and then completes the upload.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// `POST /v1/media`
+/// Request body of `POST /v1/media`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct CreateMedia {
-    /// The file's name, 1..255 bytes.
+    /// The file name: 1 to 255 bytes without control characters.
     pub name: String,
-    /// A hint. The content decides.
+    /// A hint only. The server detects the type from the content.
     pub content_type: String,
-    /// The exact size.
+    /// The exact size in bytes. The default limit is 1 GiB.
     pub bytes: u64,
-    /// In hex. Other content is rejected.
+    /// The expected SHA-256 in hex. Content that does not match is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// Asks for parts of at least this size. Files over 64 MiB always get parts.
+    /// Requests a multipart upload with parts of at least this size. Files over 64 MiB are always
+    /// multipart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub part_bytes: Option<u64>,
 }
 
-/// The answer to [`CreateMedia`] and to `GET /v1/media/{id}/upload`.
+/// Response to `POST /v1/media` and `GET /v1/media/{id}/upload`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadResponse {
-    /// Names the file from now on.
+    /// The file's id.
     pub media_id: String,
-    /// Where the bytes go.
+    /// Instructions for the upload.
     pub upload: Upload,
 }
 
-/// A client sends either the whole file to `url`, or each part to its own URL.
+/// Upload instructions. Send either the whole file to `url` or each part to its own URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Upload {
-    /// `PUT`.
+    /// The HTTP method, always `PUT`.
     pub method: String,
-    /// Signed: it takes no token.
+    /// A signed URL that needs no token.
     pub url: String,
-    /// Each request carries them.
+    /// Headers to send with every upload request.
     pub headers: BTreeMap<String, String>,
-    /// When the URLs expire, milliseconds since 1970.
+    /// When the URLs expire, in Unix milliseconds.
     pub expires_at_ms: u64,
-    /// All parts, in order. Empty for a small file.
+    /// All parts in order. Absent for a small file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub parts: Vec<UploadPart>,
 }
 
-/// A range of the file.
+/// One part of a multipart upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UploadPart {
-    /// Of its first byte in the file.
+    /// Byte offset of the part in the file.
     pub offset: u64,
-    /// Its exact size.
+    /// The exact size of the part in bytes.
     pub bytes: u64,
-    /// Signed: it takes no token.
+    /// A signed URL that needs no token.
     pub url: String,
-    /// It has arrived whole, so a resumed upload skips it.
+    /// Whether the part was fully received. A resumed upload can skip it.
     pub uploaded: bool,
 }
 
-/// How far a file is.
+/// The processing state of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum MediaState {
-    /// The upload is not completed.
+    /// The upload has not been completed.
     Uploading,
     /// The content is being checked.
     Scanning,
-    /// It can be posted and downloaded.
+    /// The file can be attached and downloaded.
     Ready,
-    /// It is never served.
+    /// The file failed a check and is never served.
     Rejected,
 }
 
-/// The answer to `GET /v1/media/{id}` and to `POST /v1/media/{id}/complete`.
+/// Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MediaPayload {
-    /// The id that the upload got.
+    /// The file's id.
     pub media_id: String,
-    /// Only a ready file has URLs.
+    /// The processing state. Only a ready file has URLs.
     pub state: MediaState,
-    /// As its uploader gave it.
+    /// The file name given by the uploader.
     pub name: String,
-    /// Once ready: detected from the content.
+    /// The media type. Once the file is ready, this is detected from the content.
     pub content_type: String,
-    /// Once ready: the size of the download.
+    /// The size in bytes. Once the file is ready, this is the download size.
     pub bytes: u64,
-    /// Of the download, in hex.
+    /// The SHA-256 of the download, in hex.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub sha256: Option<String>,
-    /// Of an image, pixels.
+    /// Image width in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub width: Option<u32>,
-    /// Of an image, pixels.
+    /// Image height in pixels.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub height: Option<u32>,
-    /// Signed: it takes no token.
+    /// A signed URL that needs no token.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub url: Option<String>,
-    /// Of an image.
+    /// For an image, the URL of a thumbnail of at most 480 pixels per side.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub thumbnail_url: Option<String>,
-    /// When the URLs expire, milliseconds since 1970.
+    /// When the URLs expire, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub expires_at_ms: Option<u64>,
-    /// Why it was rejected: a stable code.
+    /// The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`,
+    /// `image_too_large` or `scanner`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub reason: Option<String>,
 }

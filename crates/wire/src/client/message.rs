@@ -1,4 +1,4 @@
-//! Messages and what becomes of them, as clients are told.
+//! Client representations of messages, edits, deletions and reactions.
 
 use serde::{Deserialize, Serialize};
 
@@ -8,29 +8,29 @@ use crate::command::{Ack, MessageNotes, message_id};
 use crate::ids::Durability;
 use crate::message::Revision;
 
-/// `message.ack`, and the answer to a message, an edit, a deletion or a reaction over HTTP.
+/// Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AckPayload {
-    /// To a send: the same for every retry.
+    /// The id of a newly sent message. It is the same for every retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub message_id: Option<String>,
-    /// Of the message; dense from 1.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Of the change; dense from 1. Left out where an older node decided it.
+    /// The `ver` of the change. Absent if an older node committed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ver: Option<u64>,
-    /// Never falls.
+    /// The epoch in which the change was committed. Never decreases within a conversation.
     pub epoch: u64,
-    /// Milliseconds since 1970.
+    /// When the change was ordered, in Unix milliseconds.
     pub ts_ms: u64,
-    /// How durable it is.
+    /// The durability that the change has reached.
     pub durability: Durability,
-    /// An earlier send counted.
+    /// True if an earlier request with this `client_msg_id` was already committed.
     pub duplicate: bool,
 }
 
 impl AckPayload {
-    /// The answer to the send of a message with this id, or to a change of a message.
+    /// Builds the acknowledgement of a send (with `message_id`) or of a change to a message.
     #[must_use]
     pub fn new(ack: &Ack, message_id: Option<String>, durability: Durability) -> Self {
         let Ack { seq, epoch, ts_ms, duplicate, ver } = *ack;
@@ -39,77 +39,78 @@ impl AckPayload {
     }
 }
 
-/// `message.new`, and a message of history.
+/// A message: the payload of `message.new` and an element of history pages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MessagePayload {
-    /// The same for every retry.
+    /// The message id. It is the same for every retry.
     pub message_id: String,
-    /// Dense number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Never falls.
+    /// The epoch in which the change was committed. Never decreases within a conversation.
     pub epoch: u64,
-    /// Who.
+    /// The user who sent the message.
     pub sender: String,
-    /// The sender is a bot or an incoming webhook. No user can forge it.
+    /// True if the sender is a bot or an incoming webhook. Users cannot set this.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
-    /// The name under which a hook posted it.
+    /// The display name under which a webhook posted the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub username: Option<String>,
-    /// From where; empty when the sender's token named no device.
+    /// The sending device. Empty if the sender's token had no device.
     pub device_id: String,
-    /// Milliseconds since 1970.
+    /// When the change was ordered, in Unix milliseconds.
     pub ts_ms: u64,
-    /// What.
+    /// The message content.
     #[serde(flatten, skip_deserializing)]
     pub content: MessageContent,
-    /// Why there is no text: `sealed`, `opaque` or `unknown`.
+    /// Present if the text is unavailable: `sealed`, `opaque` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_kind: Option<String>,
-    /// The sender's own name for it; empty from edges that told it in history only.
+    /// The sender's idempotency key. Older edges include it only in history.
     #[serde(default, skip_serializing_if = "String::is_empty")]
     pub client_msg_id: String,
-    /// Appended again after the loss and return of a region.
+    /// True if the message was appended again, with a new `seq`, after a lost region returned.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub recovered: bool,
-    /// When it was last edited, milliseconds since 1970.
+    /// When the message was last edited, in Unix milliseconds.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub edited_ts_ms: Option<u64>,
-    /// It was deleted: `body` is empty.
+    /// True if the message was deleted. It then has no content.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub deleted: bool,
-    /// Who deleted it.
+    /// The user who deleted the message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deleted_by: Option<String>,
-    /// In history only.
+    /// The reactions to the message. Only in history pages.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub reactions: Vec<ReactionEntry>,
-    /// In history only: replies in the thread that it started.
+    /// Number of replies in the message's thread. Only in history pages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub thread_replies: Option<u32>,
-    /// In history only: the last of them.
+    /// The `seq` of the latest reply in the thread. Only in history pages.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub thread_last_seq: Option<u64>,
 }
 
 with_content!(MessagePayload);
 
-/// See [`MessagePayload::reactions`].
+/// The aggregate of one kind of reaction to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReactionEntry {
-    /// Which.
+    /// The reaction.
     pub emoji: String,
-    /// Users who react so.
+    /// Number of users with this reaction.
     pub count: u32,
-    /// The reader is one of them.
+    /// Whether the caller is one of them.
     pub me: bool,
 }
 
 impl MessagePayload {
-    /// The message of a change.
+    /// Builds the payload from a change.
     #[must_use]
     pub fn new(change: &Change, message: &Message) -> Self {
         let Change { conversation, ver, epoch, ts_ms, .. } = change;
@@ -141,7 +142,7 @@ impl MessagePayload {
         }
     }
 
-    /// What others added to it, as history shows it.
+    /// Adds the reactions and thread counters that history pages include.
     pub fn add_notes(&mut self, notes: MessageNotes) {
         let MessageNotes { seq: _, reactions, thread_replies, thread_last_seq } = notes;
         let entry = |reaction: crate::command::Reaction| ReactionEntry {
@@ -157,24 +158,25 @@ impl MessagePayload {
     }
 }
 
-/// `message.edited`
+/// Payload of `message.edited`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct EditedPayload {
-    /// Number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Who edited it.
+    /// The user who edited the message.
     pub sender: String,
-    /// When, milliseconds since 1970.
+    /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
-    /// What it says now. Empty when it was deleted since.
+    /// The new content. Empty if the message has since been deleted.
     #[serde(flatten, skip_deserializing)]
     pub content: MessageContent,
-    /// As in [`MessagePayload`].
+    /// Present if the text is unavailable: `sealed`, `opaque` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub body_kind: Option<String>,
 }
@@ -182,7 +184,7 @@ pub struct EditedPayload {
 with_content!(EditedPayload);
 
 impl EditedPayload {
-    /// The edit of a change.
+    /// Builds the payload from a change.
     #[must_use]
     pub fn new(change: &Change, Revised { message, .. }: &Revised) -> Self {
         Self {
@@ -197,26 +199,27 @@ impl EditedPayload {
     }
 }
 
-/// `message.deleted`
+/// Payload of `message.deleted`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletedPayload {
-    /// Number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Who deleted it: its author, or an admin.
+    /// The user who deleted the message: its author or an admin.
     pub sender: String,
-    /// When, milliseconds since 1970.
+    /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
-    /// It was pinned: the pins that are left.
+    /// The remaining pins, if the deleted message was pinned.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pins: Option<Vec<u64>>,
 }
 
 impl DeletedPayload {
-    /// The deletion of a change.
+    /// Builds the payload from a change.
     #[must_use]
     pub fn new(change: &Change, revised: &Revised, revision: &Revision) -> Self {
         Self {
@@ -230,29 +233,30 @@ impl DeletedPayload {
     }
 }
 
-/// `reaction`
+/// Payload of `reaction`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReactionPayload {
-    /// Number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Dense number of the change.
+    /// Position of the change in its conversation. Starts at 1 and counts every change, not only
+    /// messages.
     pub ver: u64,
-    /// Of the change.
+    /// The epoch in which the change was committed.
     pub epoch: u64,
-    /// Who reacts.
+    /// The user who reacted.
     pub sender: String,
-    /// When, milliseconds since 1970.
+    /// When the change was made, in Unix milliseconds.
     pub ts_ms: u64,
-    /// With what.
+    /// The reaction.
     pub emoji: String,
-    /// False: the reaction is taken back.
+    /// `true` adds the reaction, `false` removes it.
     pub active: bool,
-    /// Users who react so, after it.
+    /// Number of users with this reaction on the message after the change.
     pub count: u32,
 }
 
 impl ReactionPayload {
-    /// The reaction of a change.
+    /// Builds the payload from a change.
     #[must_use]
     pub fn new(change: &Change, reacted: &Reacted) -> Self {
         Self {

@@ -1,4 +1,4 @@
-//! Users as clients see them: profiles, settings, blocks. Requests refuse unknown fields.
+//! Client representations of profiles, settings and blocks. Requests reject unknown fields.
 
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
@@ -11,172 +11,173 @@ use crate::person::{
     UserSettings,
 };
 
-/// `GET /v1/users/{id}`: what everyone of the tenant sees.
+/// A user's profile, visible to everyone in the tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserPayload {
-    /// Who.
+    /// The user id.
     pub user_id: String,
-    /// What they want to be called; null: they have not said.
+    /// The display name, or null if none is set.
     pub display_name: Option<String>,
-    /// Their picture.
+    /// The media id of the user's avatar.
     pub avatar_media_id: Option<String>,
-    /// A line of their own.
+    /// The user's status text.
     pub status_text: Option<String>,
-    /// It is a bot or an incoming webhook.
+    /// True if the user is a bot or an incoming webhook.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
 }
 
-/// `GET /v1/users/me`, and `user.updated`: as above, with what only the user sees.
+/// The caller's own profile and private settings. Also the payload of `user.updated`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct MePayload {
-    /// Who.
+    /// The user id.
     pub user_id: String,
-    /// What they want to be called; null: they have not said.
+    /// The display name, or null if none is set.
     pub display_name: Option<String>,
-    /// Their picture.
+    /// The media id of the user's avatar.
     pub avatar_media_id: Option<String>,
-    /// A line of their own.
+    /// The user's status text.
     pub status_text: Option<String>,
-    /// It is a bot or an incoming webhook.
+    /// True if the user is a bot or an incoming webhook.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub bot: bool,
-    /// What they allow.
+    /// The user's privacy and notification settings.
     pub settings: UserSettingsPayload,
 }
 
-/// See [`MePayload::settings`].
+/// The user's privacy and notification settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserSettingsPayload {
-    /// Others see what they have read, and they see what others have read.
+    /// Whether the user sends and receives read receipts.
     pub read_receipts: bool,
-    /// Others see when they were last there.
+    /// Whether other users can see when the user was last online.
     pub show_last_seen: bool,
-    /// What a notification shows of a message.
+    /// The amount of detail shown in push notifications.
     pub push_preview: PushPreview,
 }
 
-/// `PATCH /v1/users/me`: any part. A text that is null or empty is taken back.
+/// Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string
+/// clears a text field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PatchMe {
-    /// At most 128 bytes.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    /// The display name: at most 128 bytes, without control or bidirectional formatting characters.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub display_name: Option<Option<String>>,
-    /// At most 64 of `A-Za-z0-9_-`.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    /// The media id of the avatar.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub avatar_media_id: Option<Option<String>>,
-    /// At most 512 bytes.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    /// The status text, at most 512 bytes.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub status_text: Option<Option<String>>,
-    /// Any part.
+    /// The settings to change.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "Option::is_none")]
     pub settings: Option<PatchUserSettings>,
 }
 
-/// See [`PatchMe::settings`].
+/// Changes to a user's settings. Omitted fields are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PatchUserSettings {
-    /// See [`UserSettingsPayload`].
+    /// Whether the user sends and receives read receipts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub read_receipts: Option<bool>,
-    /// See [`UserSettingsPayload`].
+    /// Whether other users can see when the user was last online.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub show_last_seen: Option<bool>,
-    /// See [`UserSettingsPayload`].
+    /// The amount of detail shown in push notifications.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub push_preview: Option<PushPreview>,
 }
 
-/// `GET /v1/users`
+/// Response to `GET /v1/users`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UsersResponse {
-    /// Those that were found.
+    /// The users that were found.
     pub users: Vec<UserPayload>,
 }
 
-/// `GET /v1/blocks`
+/// Response to `GET /v1/blocks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlocksResponse {
-    /// Whom the user blocks, in the order of ids.
+    /// The blocked users, ordered by id.
     pub user_ids: Vec<String>,
 }
 
-/// `user.blocked`, to the user's own sessions.
+/// Payload of `user.blocked`, sent to the blocking user's own sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct BlockedPayload {
-    /// Who.
+    /// The user id.
     pub user_id: String,
-    /// False: no longer.
+    /// `true` if the user was blocked, `false` if unblocked.
     pub blocked: bool,
 }
 
-/// What a user wants of a conversation: in their inbox, and `conversation.settings`.
+/// A user's private settings for one conversation. Also the payload of `conversation.settings`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ConversationSettingsPayload {
-    /// No notifications before, milliseconds since 1970; null: not muted.
+    /// Notifications are muted until this time, in Unix milliseconds. Null if not muted.
     pub muted_until_ms: Option<u64>,
-    /// Of which messages they are notified.
+    /// The messages that trigger a notification.
     pub notify: Notify,
-    /// Put away.
+    /// Whether the conversation is archived.
     pub archived: bool,
-    /// Before all that are not.
+    /// Whether the conversation is listed before unpinned ones.
     pub pinned: bool,
 }
 
-/// `PATCH /v1/conversations/{id}/settings`: any part.
+/// Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct PatchConversationSettings {
-    /// Null or 0: not muted.
-    #[serde(default, deserialize_with = "given", skip_serializing_if = "Option::is_none")]
+    /// Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.
+    #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
     pub muted_until_ms: Option<Option<u64>>,
-    /// See [`ConversationSettingsPayload`].
+    /// The messages that trigger a notification.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub notify: Option<Notify>,
-    /// See [`ConversationSettingsPayload`].
+    /// Whether the conversation is archived.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub archived: Option<bool>,
-    /// See [`ConversationSettingsPayload`].
+    /// Whether the conversation is listed before unpinned ones.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub pinned: Option<bool>,
 }
 
-/// A field that is there, also as null.
-fn given<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+/// Distinguishes an explicit null (`Some(None)`) from a missing field (`None`).
+fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
     from: D,
 ) -> Result<Option<Option<T>>, D::Error> {
     Option::deserialize(from).map(Some)
 }
 
-/// An object or null: a list would be taken for the fields in their order.
+/// Accepts only an object or null. By default serde also accepts an array of the fields in order.
 fn object<'de, D: Deserializer<'de>, T: DeserializeOwned>(from: D) -> Result<Option<T>, D::Error> {
     let fields = Option::<serde_json::Map<_, _>>::deserialize(from)?;
     let value = fields.map(serde_json::Value::Object);
     value.map(T::deserialize).transpose().map_err(D::Error::custom)
 }
 
-fn said(text: &SmolStr) -> Option<String> {
+fn non_empty(text: &SmolStr) -> Option<String> {
     (!text.is_empty()).then(|| text.to_string())
 }
 
 impl UserPayload {
-    /// Of this user.
+    /// Builds the payload for a user.
     #[must_use]
     pub fn new(user: &UserId, profile: &Profile) -> Self {
         Self {
             user_id: user.to_string(),
-            display_name: said(&profile.display_name),
-            avatar_media_id: said(&profile.avatar_media_id),
-            status_text: said(&profile.status_text),
+            display_name: non_empty(&profile.display_name),
+            avatar_media_id: non_empty(&profile.avatar_media_id),
+            status_text: non_empty(&profile.status_text),
             bot: user.is_bot(),
         }
     }
 }
 
 impl MePayload {
-    /// Of this user.
+    /// Builds the payload for a user.
     #[must_use]
     pub fn new(user: &UserId, profile: &Profile, settings: &UserSettings) -> Self {
         let UserPayload { user_id, display_name, avatar_media_id, status_text, bot } =
@@ -186,7 +187,8 @@ impl MePayload {
         Self { user_id, display_name, avatar_media_id, status_text, bot, settings }
     }
 
-    /// As the user's own stream answers; none when it holds something back.
+    /// Builds the payload from a user stream's response. Returns `None` if the private part is
+    /// missing.
     #[must_use]
     pub fn of(user: &UserId, person: &PersonView) -> Option<Self> {
         let Private { settings, .. } = person.private.as_ref()?;
@@ -232,7 +234,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn null_takes_back_what_a_missing_field_leaves() {
+    fn null_clears_a_field_and_omission_keeps_it() {
         let change =
             |json: &str| ProfileChange::from(serde_json::from_str::<PatchMe>(json).unwrap());
         assert_eq!(change("{}"), ProfileChange::default());
@@ -245,7 +247,7 @@ mod tests {
     }
 
     #[test]
-    fn settings_are_an_object_and_no_list() {
+    fn settings_must_be_an_object() {
         let patch = |settings: &str| {
             serde_json::from_str::<PatchMe>(&format!(r#"{{"settings":{settings}}}"#))
         };

@@ -1,62 +1,62 @@
-//! Who is there: what clients say of themselves, and hear of others.
+//! Client representations of presence.
 
 use serde::{Deserialize, Serialize};
 
 use crate::ids::UserId;
 use crate::presence::Presence;
 
-/// How a user is.
+/// A user's presence as seen by others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PresenceState {
-    /// There.
+    /// Connected and active.
     Online,
-    /// Connected, but elsewhere with their mind.
+    /// Connected but idle.
     Away,
-    /// There, and not to be disturbed.
+    /// Connected, with do-not-disturb enabled.
     Dnd,
-    /// Not there, or not to be seen.
+    /// Disconnected or invisible.
     Offline,
 }
 
-/// How a device wants its user to be seen.
+/// The presence that a device sets for its user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum PresenceChoice {
-    /// There.
+    /// Connected and active.
     Online,
-    /// Connected, but elsewhere with their mind.
+    /// Connected but idle.
     Away,
-    /// There, and not to be disturbed.
+    /// Connected, with do-not-disturb enabled.
     Dnd,
-    /// As if this device were not connected.
+    /// The device appears to be disconnected.
     Invisible,
 }
 
-/// `presence`
+/// Payload of `presence`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresencePayload {
-    /// Who.
+    /// The user id.
     pub user_id: String,
-    /// How they are, over all their devices.
+    /// The user's presence, aggregated over all devices.
     pub state: PresenceState,
-    /// When they last were there, milliseconds since 1970: only of users who are offline and let
-    /// others know.
+    /// When the user was last online, in Unix milliseconds. Present only for offline users who
+    /// share it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub last_seen_ms: Option<u64>,
 }
 
-/// The payload of `presence.set`.
+/// Payload of `presence.set`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresenceSetPayload {
-    /// Of this device.
+    /// The presence of this device.
     pub state: PresenceChoice,
 }
 
-/// The payload of `presence.watch` and `presence.unwatch`.
+/// Payload of `presence.watch` and `presence.unwatch`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PresenceWatchPayload {
-    /// Whom; at most [`PRESENCE_WATCHES`](crate::limits::PRESENCE_WATCHES).
+    /// The users to watch or unwatch.
     pub user_ids: Vec<String>,
 }
 
@@ -67,7 +67,7 @@ impl PresenceWatchPayload {
 }
 
 impl PresencePayload {
-    /// What others are told of a user.
+    /// Builds the payload that other users receive.
     #[must_use]
     pub fn new(user: &UserId, presence: Presence) -> Self {
         let state = match presence {

@@ -1,10 +1,10 @@
-//! How frames of clients are printed.
+//! Serialization of client frames.
 
 use serde::Serialize;
 
 use crate::ids::{ClientMsgId, ConversationId};
 
-/// A frame, as it is printed.
+/// An outgoing client frame.
 #[derive(Serialize)]
 pub(super) struct Out<'a, P> {
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -17,11 +17,11 @@ pub(super) struct Out<'a, P> {
     pub(super) payload: P,
 }
 
-/// A frame that concerns no conversation.
+/// Serializes a frame that has no conversation.
 pub(super) fn bare<P: Serialize>(id: Option<&str>, kind: &'static str, payload: P) -> String {
     print(&Out { id, r#type: kind, conversation_id: None, client_msg_id: None, payload })
 }
 
 pub(super) fn print<T: Serialize>(value: &T) -> String {
-    serde_json::to_string(value).expect("plain data in memory always serializes")
+    serde_json::to_string(value).expect("serializing to memory cannot fail")
 }

@@ -1,4 +1,4 @@
-//! Frames from a client.
+//! Client-to-server frames.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -15,57 +15,56 @@ use crate::command::{Amendment, Draft};
 use crate::ids::{ClientMsgId, ConversationId, UserId};
 use crate::limits;
 
-/// Deepest nesting of a frame. Nothing in the protocol needs more than a handful; `meta` gets the
-/// rest.
+/// Maximum nesting depth of a frame. The protocol needs only a few levels; the rest is for `meta`.
 const DEPTH_MAX: usize = 32;
 
-/// What is left at either end of a parser's long words, characters.
-const WORDS_PART_CHARS: usize = 100;
+/// Number of characters kept at each end of a truncated parser error.
+const ERROR_END_CHARS: usize = 100;
 
-/// A frame from a client, checked.
+/// A validated client frame.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Request {
-    /// Repeated as `re` in whatever answers it.
+    /// Echoed as `re` in the response.
     pub id: Option<String>,
-    /// What it asks.
+    /// The requested operation.
     pub body: RequestBody,
 }
 
-/// What a client may ask.
+/// The operations that a client can request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum RequestBody {
     /// `message.send`
     Send {
-        /// Where.
+        /// The conversation.
         conversation: ConversationId,
-        /// What.
+        /// The message content.
         draft: Draft,
     },
     /// `message.edit`, `message.delete` or `reaction.set`
     Amend {
-        /// Where.
+        /// The conversation.
         conversation: ConversationId,
-        /// The user's own name for this change.
+        /// The idempotency key of this change.
         client_msg_id: ClientMsgId,
-        /// The message.
+        /// The `seq` of the message.
         seq: u64,
-        /// How.
+        /// The change to apply.
         amendment: Amendment,
     },
     /// `typing.send`
     Typing {
-        /// Where.
+        /// The conversation.
         conversation: ConversationId,
-        /// False: the user has stopped.
+        /// `false` if the user stopped typing.
         active: bool,
     },
     /// `receipt.send`
     Receipt {
-        /// Where.
+        /// The conversation.
         conversation: ConversationId,
-        /// What has happened.
+        /// The kind of receipt.
         kind: ReceiptKind,
-        /// To all up to this message.
+        /// The receipt covers all messages up to and including this `seq`.
         seq: u64,
     },
     /// `presence.set`
@@ -74,50 +73,50 @@ pub enum RequestBody {
     WatchPresence(Vec<UserId>),
     /// `presence.unwatch`
     UnwatchPresence(Vec<UserId>),
-    /// `sync`: what came after these places.
+    /// `sync`: requests everything after the given positions.
     Sync {
-        /// What the client has, for each conversation it asks about.
+        /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
     },
-    /// `resume`: this session takes the place of an earlier one, and is sent what came after these
-    /// places.
+    /// `resume`: replaces an earlier session and requests everything after the given positions.
     Resume {
-        /// From the `hello` of that session.
+        /// The ticket from that session's `hello`.
         ticket: String,
-        /// As for `sync`.
+        /// The client's position in each conversation.
         after: BTreeMap<ConversationId, SyncAfter>,
     },
-    /// `token.renew`: the session is to outlive the token that it came from.
+    /// `token.renew`: extends the session beyond the expiry of its original token.
     RenewToken {
-        /// An identity token of the same user.
+        /// A new identity token for the same user.
         token: String,
     },
     /// `ping`
     Ping,
 }
 
-/// What a client has of a conversation.
+/// A client's position in a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SyncAfter {
-    /// All messages up to this `seq`: it is brought the later ones.
+    /// The client has all messages up to this `seq` and receives later messages.
     Seq(u64),
-    /// All changes up to this `ver`: it is brought the later ones, edits and members among them.
+    /// The client has all changes up to this `ver` and receives later changes, including edits and
+    /// membership changes.
     Ver(u64),
 }
 
-/// A frame that is not a request, with what of it can be repeated in the answer.
+/// An invalid client frame, with the fields to echo in the error response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("{code}: {message}")]
 pub struct RequestError {
-    /// Why not.
+    /// The machine-readable error code.
     pub code: ErrorCode,
-    /// For people.
+    /// A human-readable description.
     pub message: String,
-    /// The frame's `id`, where it had one.
+    /// The frame's `id`, if present.
     pub re: Option<String>,
-    /// The frame's `conversation_id`, where it had one.
+    /// The frame's `conversation_id`, if present.
     pub conversation_id: Option<String>,
-    /// The frame's `client_msg_id`, where it had one.
+    /// The frame's `client_msg_id`, if present.
     pub client_msg_id: Option<String>,
 }
 
@@ -135,50 +134,50 @@ struct RawEnvelope<'a> {
     payload: Option<&'a RawValue>,
 }
 
-/// The payload of `sync`.
+/// Payload of `sync`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SyncPayload {
-    /// The last seq the client has, for each conversation it asks about.
+    /// The last `seq` that the client has in each conversation, or 0 for none.
     #[serde(default)]
     pub after: BTreeMap<ConversationId, u64>,
-    /// The last ver the client has, for each conversation that is not in `after`.
+    /// The last `ver` that the client has in each conversation that is not in `after`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub after_ver: BTreeMap<ConversationId, u64>,
 }
 
-/// The payload of `resume`.
+/// Payload of `resume`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ResumePayload {
-    /// From the `hello` of the session that is resumed.
+    /// The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours.
     pub ticket: String,
-    /// As in `sync`.
+    /// The last `seq` that the client has in each conversation, or 0 for none.
     #[serde(default)]
     pub after: BTreeMap<ConversationId, u64>,
-    /// As in `sync`.
+    /// The last `ver` that the client has in each conversation that is not in `after`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub after_ver: BTreeMap<ConversationId, u64>,
 }
 
-/// The payload of `token.renew`.
+/// Payload of `token.renew`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RenewTokenPayload {
-    /// A new identity token of the session's user.
+    /// A new identity token for the same user.
     pub token: String,
 }
 
-/// The payload of `typing.send`.
+/// Payload of `typing.send`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct TypingSendPayload {
-    /// Whether the user writes or has stopped.
+    /// Whether the user is typing.
     pub state: TypingState,
 }
 
-/// The payload of `receipt.send`.
+/// Payload of `receipt.send`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReceiptSendPayload {
-    /// What has happened.
+    /// The kind of receipt.
     pub kind: ReceiptKind,
-    /// To all up to this message.
+    /// The receipt covers all messages up to and including this `seq`.
     pub seq: u64,
 }
 
@@ -200,8 +199,8 @@ impl SyncPayload {
         let by_ver = self.after_ver.into_iter().map(|(id, ver)| (id, SyncAfter::Ver(ver)));
         let after: BTreeMap<_, _> = by_seq.chain(by_ver).collect();
         if after.len() < count {
-            let twice = "a conversation stands in both after and after_ver";
-            return Err((ErrorCode::BadRequest, twice.to_owned()));
+            let message = "a conversation appears in both after and after_ver";
+            return Err((ErrorCode::BadRequest, message.to_owned()));
         }
         if after.len() > limits::SYNC_CONVERSATIONS {
             let message = format!("more than {} conversations", limits::SYNC_CONVERSATIONS);
@@ -211,42 +210,43 @@ impl SyncPayload {
     }
 }
 
-/// The payload of `message.edit`.
+/// Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct EditPayload {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// What it says from now on. `reply_to`, `thread` and `attachments` change nothing.
+    /// The new content.
     #[serde(flatten, skip_deserializing)]
     pub content: MessageContent,
 }
 
 with_content!(EditPayload);
 
-/// The payload of `message.delete`.
+/// Payload of `message.delete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DeletePayload {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
 }
 
-/// The payload of `reaction.set`.
+/// Payload of `reaction.set`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReactPayload {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// 1..64 bytes of UTF-8.
+    /// The reaction, 1 to 64 bytes of UTF-8.
     pub emoji: String,
-    /// False: the reaction is taken back.
+    /// `true` adds the reaction, `false` removes it.
     pub active: bool,
 }
 
 impl Request {
-    /// Parses one text frame. The caller has checked its size against [`limits::FRAME_BYTES`].
+    /// Parses one text frame. The caller must have checked its size against
+    /// [`limits::FRAME_BYTES`].
     ///
     /// # Errors
-    /// With the code of the protocol. Nothing was done.
+    /// Returns the protocol error to send to the client.
     pub fn parse(text: &str) -> Result<Self, RequestError> {
         let bare = |code, message: &str| RequestError {
             code,
@@ -259,7 +259,7 @@ impl Request {
             return Err(bare(ErrorCode::BadFrame, "nested too deeply"));
         }
         let raw: RawEnvelope<'_> = serde_json::from_str(text)
-            .map_err(|_| bare(ErrorCode::BadFrame, "not an envelope: a JSON object with a type"))?;
+            .map_err(|_| bare(ErrorCode::BadFrame, "expected a JSON object with a type field"))?;
         let id = raw.id.as_deref().map(str::to_owned);
         if id.as_ref().is_some_and(|id| id.chars().count() > limits::REQUEST_ID_CHARS) {
             return Err(bare(ErrorCode::BadFrame, "id is longer than 64 characters"));
@@ -275,7 +275,7 @@ impl Request {
         })
     }
 
-    /// Prints the frame, as the SDK sends it.
+    /// Serializes the frame as the SDK sends it.
     #[must_use]
     pub fn to_json(&self) -> String {
         let id = self.id.as_deref();
@@ -351,7 +351,7 @@ impl Request {
     }
 }
 
-/// What is repeated of a frame that was not understood is bounded.
+/// Limits the length of a field that is echoed from an invalid frame.
 fn short(text: &str) -> String {
     text.chars().take(limits::NAME_BYTES).collect()
 }
@@ -404,10 +404,7 @@ impl RawEnvelope<'_> {
                 Ok(RequestBody::RenewToken { token })
             }
             "ping" => Ok(RequestBody::Ping),
-            _ => Err((
-                ErrorCode::UnknownType,
-                "this server does not know frames of this type".into(),
-            )),
+            _ => Err((ErrorCode::UnknownType, "unknown frame type".into())),
         }
     }
 
@@ -445,31 +442,32 @@ impl RawEnvelope<'_> {
     fn payload<T: for<'a> Deserialize<'a>>(&self) -> Result<T, (ErrorCode, String)> {
         let raw = self.payload.ok_or((ErrorCode::BadFrame, "payload is missing".into()))?;
         serde_json::from_str(raw.get())
-            .map_err(|e| (ErrorCode::BadFrame, format!("payload: {}", without_place(&e))))
+            .map_err(|e| (ErrorCode::BadFrame, format!("payload: {}", without_position(&e))))
     }
 }
 
-/// serde_json's words, without line and column: those of a payload would mislead.
-fn without_place(error: &serde_json::Error) -> String {
+/// Formats the error without its line and column, which are relative to the payload and would
+/// mislead.
+fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
     shortened(text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]))
 }
 
-/// What a parser says of a text that a client sent. It quotes the text: of a long one begin and end
-/// are left, so that the answer is short whatever was sent.
+/// Removes the middle of a long parser error. Parser errors quote the client's input, so this
+/// bounds the size of the response.
 #[must_use]
-pub fn shortened(words: &str) -> String {
-    let count = words.chars().count();
-    if count <= 2 * WORDS_PART_CHARS {
-        return words.to_owned();
+pub fn shortened(text: &str) -> String {
+    let count = text.chars().count();
+    if count <= 2 * ERROR_END_CHARS {
+        return text.to_owned();
     }
-    let begin = words.chars().take(WORDS_PART_CHARS);
-    let end = words.chars().skip(count - WORDS_PART_CHARS);
+    let begin = text.chars().take(ERROR_END_CHARS);
+    let end = text.chars().skip(count - ERROR_END_CHARS);
     begin.chain(['…']).chain(end).collect()
 }
 
-/// Whether brackets outside strings nest deeper than `max`. One pass, no recursion, before any
-/// parser sees the text.
+/// Returns whether brackets outside strings nest deeper than `max`. Runs in one pass without
+/// recursion, before the text reaches a parser.
 #[must_use]
 pub fn is_deeper_than(text: &str, max: usize) -> bool {
     let (mut depth, mut in_string, mut escaped) = (0usize, false, false);

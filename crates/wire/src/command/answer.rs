@@ -1,4 +1,4 @@
-//! What the owner of a conversation answers, and what it tells those who watch.
+//! Responses from the owner of a conversation, and deliveries to its watchers.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -13,282 +13,288 @@ use crate::receipt::MemberReceipts;
 use super::query::InboxPlace;
 use crate::person::{ConversationSettings, Profile, UserSettings};
 
-/// Where a message, or a change of one, went: the payload of `message.ack`.
+/// The position at which a message, or a change to one, was committed. Becomes `message.ack`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Ack {
-    /// Number of the message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// The term in which the change was committed.
+    /// The epoch in which the change was committed.
     pub epoch: Epoch,
-    /// When it was ordered, milliseconds since 1970.
+    /// When the change was ordered, in Unix milliseconds.
     pub ts_ms: u64,
-    /// True if an earlier send with this `client_msg_id` was the one that counted.
+    /// True if an earlier request with this `client_msg_id` was already committed.
     pub duplicate: bool,
-    /// Number of the change; 0 where an older node decided it and did not say.
+    /// The `ver` of the change, or 0 if an older node committed it.
     #[serde(default)]
     pub ver: u64,
 }
 
-/// A conversation as its members see it.
+/// A conversation as seen by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct View {
-    /// Which.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// A group's name.
+    /// The name of the group, if the conversation is one.
     pub name: Option<SmolStr>,
-    /// The region that serves it now.
+    /// The region that currently serves the conversation.
     pub acting_region: RegionId,
-    /// Of the last change.
+    /// The epoch of the latest change.
     pub epoch: Epoch,
-    /// Number of its last message.
+    /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
-    /// Number of its last change.
+    /// The `ver` of the latest change.
     pub head_ver: u64,
-    /// A page of members, in the order of user ids. With a change that is delivered: none.
+    /// One page of members, ordered by user id. Empty in a [`Delivery`].
     pub members: Vec<MemberView>,
-    /// Ask again after this user for more.
+    /// The cursor for the next page of members.
     pub members_next: Option<UserId>,
-    /// All members.
+    /// The total number of members.
     #[serde(default)]
     pub member_count: u32,
-    /// Those that were ever changed.
+    /// The settings that have ever been changed.
     #[serde(default)]
     pub settings: Vec<Setting>,
-    /// Pinned messages, the one pinned last at the end.
+    /// The `seq` of each pinned message, in the order in which they were pinned.
     #[serde(default)]
     pub pins: Vec<u64>,
 }
 
 impl View {
-    /// The class named in its acks.
+    /// Returns the durability class reported in acknowledgements.
     #[must_use]
     pub fn durability(&self) -> Durability {
         self.conversation.shard.durability
     }
 }
 
-/// One member.
+/// A member of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MemberView {
-    /// The user.
+    /// The user id.
     pub user_id: UserId,
-    /// What they may do.
+    /// The member's role.
     pub role: Role,
-    /// First seq that the user may count as unread.
+    /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
 }
 
-/// A line of the inbox.
+/// A conversation in a user's inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct InboxLine {
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// A group's name.
+    /// The name of the group, if the conversation is one.
     pub name: Option<SmolStr>,
-    /// The `ver`, in that conversation, that made the user a member.
+    /// The `ver` at which the user was added to that conversation.
     pub at_ver: u64,
-    /// First seq that the user may count as unread.
+    /// The first `seq` that can count as unread for the member.
     pub joined_seq: u64,
-    /// Number of its last message; 0 when asked without heads.
+    /// The `seq` of the latest message, or 0 if heads were not requested.
     pub head_seq: u64,
-    /// All up to it is read; own sends count.
+    /// The highest `seq` that the user has read, counting their own messages.
     pub read_seq: u64,
-    /// When it was last active: its last message was ordered or, if later, the user joined.
+    /// Time of the last activity in Unix milliseconds: the latest message, or when the user joined
+    /// if that is later.
     pub last_ts_ms: u64,
-    /// Empty when asked without heads.
+    /// Empty if heads were not requested.
     #[serde(default)]
     pub glimpse: Glimpse,
-    /// What the user wants of it.
+    /// The user's settings for the conversation.
     #[serde(default)]
     pub settings: ConversationSettings,
 }
 
-/// What an inbox shows of a conversation beside its numbers.
+/// The preview data that an inbox shows for a conversation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Glimpse {
-    /// Its last message; none: nothing was ever sent.
+    /// The latest message, or `None` if there are no messages.
     pub last: Option<LastMessage>,
-    /// Unread messages that mention the user.
+    /// Number of unread messages that mention the user.
     pub mentions: u32,
-    /// The other user of a direct conversation.
+    /// The other user in a direct conversation.
     pub counterpart: Option<UserId>,
 }
 
-/// See [`Glimpse::last`].
+/// A preview of a conversation's latest message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct LastMessage {
-    /// Its number.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// Who sent it.
+    /// The user who sent the message.
     pub sender: UserId,
-    /// How it begins; empty when it is deleted, or no text that a server can read.
+    /// The first 120 characters. Empty if the message was deleted or the server cannot read it.
     pub preview: String,
-    /// When it was ordered, milliseconds since 1970.
+    /// When the message was ordered, in Unix milliseconds.
     pub ts_ms: u64,
 }
 
-/// What others added to a message.
+/// The reactions and thread counters of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct MessageNotes {
-    /// The message.
+    /// The `seq` of the message.
     pub seq: u64,
-    /// In the order of their bytes.
+    /// The reactions, ordered by the bytes of the emoji.
     pub reactions: Vec<Reaction>,
-    /// Replies in the thread that it started.
+    /// Number of replies in the message's thread.
     pub thread_replies: u32,
-    /// The last of them; 0 when there is none.
+    /// The `seq` of the latest reply, or 0 if there is none.
     pub thread_last_seq: u64,
 }
 
-/// One kind of reaction to a message.
+/// The aggregate of one kind of reaction to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Reaction {
-    /// Which.
+    /// The reaction.
     pub emoji: SmolStr,
-    /// Users who react so.
+    /// Number of users with this reaction.
     pub count: u32,
-    /// The reader is one of them.
+    /// Whether the caller is one of them.
     pub me: bool,
 }
 
-/// A user, as others see them or as they see themself.
+/// A user's profile, plus private data if the user requested it themselves.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct PersonView {
-    /// What everyone of the tenant sees.
+    /// Visible to everyone in the tenant.
     pub profile: Profile,
-    /// For the user themself.
+    /// Present only for the user themselves.
     pub private: Option<Private>,
 }
 
-/// What only the user sees.
+/// The data that only the user can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Private {
-    /// What they allow.
+    /// The user's privacy and notification settings.
     pub settings: UserSettings,
-    /// Whom they block, in the order of user ids.
+    /// The blocked users, ordered by id.
     pub blocked: Vec<UserId>,
-    /// Where they have said the last of it, in their own stream.
+    /// Position of the latest change to this data in the user stream.
     #[serde(default)]
     pub since: Since,
 }
 
-/// What a command or a query came to.
+/// The successful result of a command or query.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Answer {
-    /// To [`UserCommand::Send`](super::UserCommand::Send), and to changes of a message.
+    /// Response to [`UserCommand::Send`](super::UserCommand::Send) and to changes to a message.
     Ack(Ack),
-    /// To commands that create or change, and to [`Query::View`](super::Query::View).
+    /// Response to commands that create or change a conversation, and to
+    /// [`Query::View`](super::Query::View).
     View {
-        /// As it is now.
+        /// The current view.
         view: Box<View>,
-        /// Whether this command created it.
+        /// Whether this command created the conversation.
         created: bool,
     },
-    /// To [`Query::History`](super::Query::History) and [`Query::Thread`](super::Query::Thread).
+    /// Response to [`Query::History`](super::Query::History) and
+    /// [`Query::Thread`](super::Query::Thread).
     History {
-        /// Oldest first.
+        /// The messages, oldest first.
         messages: Vec<Recorded>,
-        /// Number of the last message.
+        /// The `seq` of the latest message, or 0 if there is none.
         head_seq: u64,
-        /// Number of the last change: live delivery goes on after it.
+        /// The `ver` of the latest change. Live delivery continues after it.
         head_ver: u64,
-        /// More in the direction of the page.
+        /// Whether more messages exist in the paging direction.
         has_more: bool,
-        /// What others added to these messages, by seq. Those without anything are left out.
+        /// Reactions and thread counters, ordered by `seq`. Messages that have none are omitted.
         notes: Vec<MessageNotes>,
     },
-    /// To [`Query::Changes`](super::Query::Changes).
+    /// Response to [`Query::Changes`](super::Query::Changes).
     Changes {
-        /// Oldest first.
+        /// The changes, oldest first.
         changes: Vec<Delivery>,
-        /// Number of the last change.
+        /// The `ver` of the latest change.
         head_ver: u64,
     },
-    /// To [`Query::Inbox`](super::Query::Inbox).
+    /// Response to [`Query::Inbox`](super::Query::Inbox).
     Inbox {
-        /// In the order of conversation ids.
+        /// Ordered by conversation id.
         lines: Vec<InboxLine>,
-        /// Ask again after this one for more.
+        /// The cursor for the next page.
         next: Option<ConversationId>,
-        /// Number of the last change of the stream itself: live delivery goes on after it.
+        /// The `ver` of the user stream's latest change. Live delivery continues after it.
         head_ver: u64,
     },
-    /// To a note: it is committed, or was already.
+    /// Response to a note: it is committed, now or earlier.
     Noted,
-    /// To a watch: changes with a higher `ver` follow on this stream.
+    /// Response to a watch. Changes with a higher `ver` follow on this stream.
     Watching {
-        /// Number of the last change.
+        /// The `ver` of the latest change.
         head_ver: u64,
-        /// Number of the last message.
+        /// The `seq` of the latest message, or 0 if there is none.
         head_seq: u64,
-        /// Those of the named users who are members.
+        /// The subset of the requested users who are members.
         members: Vec<UserId>,
-        /// Of the last change; none: an older owner does not say.
+        /// The epoch of the latest change. `None` from an older owner.
         head_epoch: Option<Epoch>,
-        /// Both members of a direct conversation; of others nobody.
+        /// Both members of a direct conversation. Empty for other kinds.
         pair: Vec<UserId>,
-        /// When the last change was decided, milliseconds since 1970, or later. None as above.
+        /// An upper bound on the time of the latest change, in Unix milliseconds. `None` from an
+        /// older owner.
         head_ts_ms: Option<u64>,
     },
-    /// To [`MeshCommand::Move`](super::MeshCommand::Move): it goes, or has gone, there.
+    /// Response to [`MeshCommand::Move`](super::MeshCommand::Move): the conversation is moving or
+    /// has moved to this shard.
     Moving(Home),
-    /// To [`MeshCommand::AcceptTransfer`](super::MeshCommand::AcceptTransfer): its arrival is
-    /// committed.
+    /// Response to [`MeshCommand::AcceptTransfer`](super::MeshCommand::AcceptTransfer): the arrival
+    /// is committed.
     TransferAccepted {
-        /// And it is in every region that may ever act for this shard: the offer need not be
-        /// repeated.
+        /// Whether the arrival has also reached every region that can take over this shard, so that
+        /// the offer need not be repeated.
         everywhere: bool,
     },
-    /// To [`Query::Recent`](super::Query::Recent).
+    /// Response to [`Query::Recent`](super::Query::Recent).
     Recent {
-        /// The one last active first.
+        /// Most recently active first.
         lines: Vec<InboxLine>,
-        /// Ask again after this place for more.
+        /// The cursor for the next page.
         next: Option<InboxPlace>,
     },
-    /// To [`Query::ConversationCount`](super::Query::ConversationCount).
+    /// Response to [`Query::ConversationCount`](super::Query::ConversationCount).
     ConversationCount(u32),
-    /// To [`Query::Receipts`](super::Query::Receipts).
+    /// Response to [`Query::Receipts`](super::Query::Receipts).
     Receipts {
-        /// In the order of user ids.
+        /// Ordered by user id.
         members: Vec<MemberReceipts>,
-        /// How many members have read the message that was asked about.
+        /// Number of members who have read the requested `seq`.
         read_count: Option<u32>,
     },
-    /// To [`UserCommand::Invite`](super::UserCommand::Invite).
+    /// Response to [`UserCommand::Invite`](super::UserCommand::Invite).
     Invited {
-        /// Milliseconds since 1970.
+        /// The expiry time, in Unix milliseconds.
         expires_at_ms: u64,
     },
-    /// To [`Query::Person`](super::Query::Person), and to a change of the profile.
+    /// Response to [`Query::Person`](super::Query::Person) and to a profile change.
     Person(Box<PersonView>),
-    /// To [`UserCommand::Block`](super::UserCommand::Block).
+    /// Response to [`UserCommand::Block`](super::UserCommand::Block).
     Blocked {
-        /// Where the user has said so; none: it was never otherwise.
+        /// Position of the change in the user stream. `None` if the state has never changed.
         since: Option<Since>,
     },
-    /// To [`UserCommand::Configure`](super::UserCommand::Configure): all of them, as they are now.
+    /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
+    /// settings.
     Configured(ConversationSettings),
-    /// To [`Query::People`](super::Query::People), in the order of what they are found by.
+    /// Response to [`Query::People`](super::Query::People), ordered by the matching name or id.
     People(Vec<UserId>),
-    /// To [`Query::Entries`](super::Query::Entries).
+    /// Response to [`Query::Entries`](super::Query::Entries).
     Entries {
-        /// Without deleted ones.
+        /// The entries, excluding deleted ones.
         entries: Vec<Stored>,
-        /// More follow after the last one.
+        /// Whether more entries follow.
         has_more: bool,
     },
-    /// From a newer owner.
+    /// A response from a newer owner.
     Unknown(Unknown),
 }
 
@@ -379,26 +385,26 @@ impl Numbered for Answer {
 
 numbered!(Answer);
 
-/// A change on its way to an edge.
+/// A change as delivered to an edge.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Delivery {
-    /// What changed.
+    /// The change.
     pub change: Recorded,
-    /// With a change of members: the conversation right after it (or, in a replay, later), without
-    /// its members.
+    /// For a membership change, the view right after it (or a later one during replay), without the
+    /// member list.
     pub view: Option<Box<View>>,
 }
 
 impl Delivery {
-    /// Its bytes inside a feed, made once for all streams that get it: see
+    /// Encodes the delivery once for all streams that receive it. See
     /// [`crate::stream::feed_frame`].
     #[must_use]
     pub fn to_bytes(&self) -> Bytes {
         Self::encode(&self.change, &self.view)
     }
 
-    /// As [`Delivery::to_bytes`]. Takes the bytes of the change as they are.
+    /// Like [`Delivery::to_bytes`], for borrowed parts. The change is not re-encoded.
     #[must_use]
     pub fn encode(change: &Recorded, view: &Option<Box<View>>) -> Bytes {
         let mut fields = Vec::with_capacity(change.bytes().len() + 16);
@@ -409,22 +415,22 @@ impl Delivery {
     }
 }
 
-/// Why not.
+/// The error returned for a rejected request.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, thiserror::Error)]
 #[serde(remote = "Self")]
 #[error("{code}: {message}")]
 pub struct Refusal {
-    /// For programs.
+    /// The machine-readable error code.
     #[serde(with = "crate::code::by_name")]
     pub code: ErrorCode,
-    /// For people. Never quotes what others wrote.
+    /// A human-readable description. Never quotes content written by other users.
     pub message: String,
-    /// When it may be worth trying again, milliseconds.
+    /// Suggested delay before retrying, in milliseconds.
     pub retry_after_ms: Option<u64>,
 }
 
 impl Refusal {
-    /// Without a hint when to retry.
+    /// Creates an error without a retry delay.
     #[must_use]
     pub fn new(code: ErrorCode, message: impl Into<String>) -> Self {
         Self { code, message: message.into(), retry_after_ms: None }

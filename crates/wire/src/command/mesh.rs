@@ -1,4 +1,4 @@
-//! What only a core may ask of a conversation.
+//! Commands that only cores may send.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -9,76 +9,81 @@ use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ClientMsgId, ConversationId, ShardId, UserId};
 use crate::message::Draft;
 
-/// What cores change for each other.
+/// A command from one core to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum MeshCommand {
-    /// From the home of a conversation to a member's own stream: the user is now a member.
+    /// From a conversation's home to a member's user stream: the user joined.
     NoteJoined {
         /// See [`crate::change::Joined`].
         conversation: ConversationId,
-        /// A group's name.
+        /// The name of the group, if the conversation is one.
         name: Option<SmolStr>,
-        /// First seq that the user may count as unread.
+        /// The first `seq` that can count as unread for the member.
         joined_seq: u64,
-        /// Notes with a lower `at_ver` than the last one for this conversation change nothing.
+        /// A note is ignored if its `at_ver` is lower than that of the last note for this
+        /// conversation.
         at_ver: u64,
     },
-    /// As above: the user is a member no longer.
+    /// From a conversation's home to a former member's user stream: the user left.
     NoteLeft {
-        /// Which conversation.
+        /// The conversation.
         conversation: ConversationId,
-        /// As above.
+        /// A note is ignored if its `at_ver` is lower than that of the last note for this
+        /// conversation.
         at_ver: u64,
     },
-    /// To a user's own stream: the last messages that it is told of. Those that it knows, and those
-    /// of conversations that the user is not in, change nothing.
+    /// To a user stream: the latest messages of some conversations. Known messages, and
+    /// conversations that the user is not in, are ignored.
     NoteActive {
         /// See [`crate::change::Active`].
         conversations: Vec<Activity>,
     },
-    /// From a user's own stream to the direct conversation with another user, which need not be
-    /// there: the user blocks the other, or no longer does.
+    /// From a user stream to the direct conversation with another user, which need not exist yet:
+    /// the user blocked or unblocked the other.
     NoteBlocked {
-        /// Who is blocked.
+        /// The blocked user.
         user: UserId,
-        /// False: no longer.
+        /// `true` blocks the user, `false` unblocks them.
         active: bool,
-        /// See [`crate::change::Blocked`]. Notes with a lower one than the last change nothing.
+        /// See [`crate::change::Blocked`]. A note with an earlier position than the last one is
+        /// ignored.
         since: Since,
     },
-    /// From a user's own stream to the directory under a letter with which the name of the user
-    /// begins, or begins no more.
+    /// From a user stream to the directory for the initial letter of the user's new or previous
+    /// name.
     NoteListed {
-        /// Which directory.
+        /// The directory's letter.
         letter: char,
-        /// What they are called.
+        /// The display name.
         display_name: SmolStr,
-        /// As above.
+        /// A note with an earlier position than the last one is ignored.
         since: Since,
     },
-    /// To a registry, or to the actor's own stream: writes or deletes an entry.
+    /// To a registry or the actor's user stream: writes or deletes a table entry.
     Write(TableWrite),
-    /// A message of an incoming webhook, which is no member. It is deduplicated like a send.
+    /// Posts a message from an incoming webhook, which is not a member. Deduplicated like a send.
     Post(Draft),
-    /// Deletes any message of the actor's tenant. The actor, a moderator, need not be a member.
+    /// Deletes any message in the actor's tenant. The actor is a moderator and need not be a
+    /// member.
     Remove {
-        /// A retry is recognised by it.
+        /// The idempotency key.
         client_msg_id: ClientMsgId,
-        /// Which message.
+        /// The `seq` of the message.
         seq: u64,
     },
-    /// Moves the conversation to this shard, of the same zone and durability class.
+    /// Moves the conversation to another shard of the same zone and durability class.
     Move {
-        /// Which shard.
+        /// The destination shard.
         to: ShardId,
     },
-    /// From the owner of the shard that a conversation has left to the owner of the one it goes to.
+    /// From the owner of a moving conversation's source shard to the owner of its destination
+    /// shard.
     AcceptTransfer {
-        /// The move's number ([`Home::generation`](crate::change::Home::generation)).
+        /// The generation of the move ([`Home::generation`](crate::change::Home::generation)).
         n: u64,
-        /// `ver` of [`crate::change::Event::MovedOut`].
+        /// The `ver` of [`crate::change::Event::MovedOut`].
         ver: u64,
-        /// Where it comes from.
+        /// The source shard.
         from: ShardId,
     },
 }
@@ -87,15 +92,16 @@ pub enum MeshCommand {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct TableWrite {
-    /// Empty in a user's own stream.
+    /// The table name. Empty in a user stream.
     pub table: SmolStr,
-    /// Of the entry.
+    /// The entry's key.
     pub key: SmolStr,
-    /// None deletes the entry.
+    /// The value, or `None` to delete the entry.
     pub value: Option<Bytes>,
-    /// Random, and not 0. The owner recognises a retry by it.
+    /// A random nonzero number by which the owner recognizes a retry.
     pub etag: u64,
-    /// The etag that the entry must have, or 0 if it must be absent. Otherwise: `conflict`.
+    /// The etag that the entry must have, or 0 if it must not exist. A mismatch fails with
+    /// `conflict`.
     pub if_match: Option<u64>,
 }
 

@@ -1,4 +1,4 @@
-//! What may be read of a conversation.
+//! Read requests for a conversation.
 
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
@@ -6,105 +6,105 @@ use smol_str::SmolStr;
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{ConversationId, UserId};
 
-/// What may be read.
+/// A read request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Query {
-    /// A page of messages. Neither bound: the newest page. `before`: the page that ends before it.
-    /// `after`: the page that starts after it.
+    /// A page of messages. With `before`, the page ends before that `seq`; with `after`, it starts
+    /// after it. With neither, the newest page is returned.
     History {
-        /// Exclusive.
+        /// Exclusive upper bound.
         before: Option<u64>,
-        /// Exclusive.
+        /// Exclusive lower bound.
         after: Option<u64>,
-        /// At most so many messages.
+        /// Maximum number of messages.
         limit: u16,
-        /// Also what others added to them: reactions, threads.
+        /// Whether to include reactions and thread counters.
         notes: bool,
     },
-    /// Changes after `ver`, oldest first.
+    /// The changes after a `ver`, oldest first.
     Changes {
-        /// Exclusive.
+        /// Exclusive lower bound.
         after_ver: u64,
-        /// At most so many changes.
+        /// Maximum number of changes.
         limit: u16,
     },
-    /// The view of a conversation, members after `members_after`.
+    /// The view of a conversation with one page of members.
     View {
-        /// Exclusive, in the order of user ids.
+        /// Exclusive lower bound on user ids.
         members_after: Option<UserId>,
     },
-    /// The actor's conversations in the order of ids. Asked of their own stream.
+    /// The actor's conversations, ordered by id. Sent to the actor's user stream.
     Inbox {
-        /// Exclusive.
+        /// Exclusive lower bound.
         after: Option<ConversationId>,
-        /// At most so many; 0 for all, without heads (what an edge asks when a session starts).
+        /// Maximum number of conversations. 0 returns all of them without heads, which an edge
+        /// requests when a session starts.
         limit: u16,
     },
-    /// The actor's conversations, the one last active first. Asked of their own stream.
+    /// The actor's conversations, most recently active first. Sent to the actor's user stream.
     Recent {
-        /// None: the first page.
+        /// The cursor, or `None` for the first page.
         after: Option<InboxPlace>,
-        /// At most so many.
+        /// Maximum number of results.
         limit: u16,
     },
-    /// How many conversations the actor is in. Asked of their own stream.
+    /// The number of conversations that the actor is in. Sent to the actor's user stream.
     ConversationCount,
-    /// How far the members are. In a large conversation: the actor alone, and how many have read one
-    /// message.
+    /// The members' read and delivery positions. A large conversation returns only the actor's,
+    /// plus the read count of one message.
     Receipts {
-        /// That message.
+        /// The message whose readers are counted.
         seq: Option<u64>,
     },
-    /// A page of a thread: the message that started it, and the replies. Bounds as in
-    /// [`Query::History`].
+    /// A page of a thread: the root message and its replies. Bounds are as in [`Query::History`].
     Thread {
-        /// The message that started it.
+        /// The `seq` of the root message.
         root: u64,
-        /// Exclusive.
+        /// Exclusive upper bound.
         before: Option<u64>,
-        /// Exclusive.
+        /// Exclusive lower bound.
         after: Option<u64>,
-        /// At most so many messages.
+        /// Maximum number of messages.
         limit: u16,
     },
-    /// What a user says of themself. Asked of that user's own stream, by anyone of the tenant.
+    /// A user's profile. Anyone in the tenant may send this to that user's stream.
     Person {
-        /// Whose stream it is.
+        /// The user whose stream is queried.
         user: UserId,
     },
-    /// The users whose name or id begins so. Asked of the directory under its first letter.
+    /// Users whose name or id has a prefix. Sent to the directory for the prefix's first letter.
     People {
-        /// [Folded](crate::person::folded), not empty.
+        /// The non-empty, [case-folded](crate::person::folded) prefix.
         begins: SmolStr,
-        /// At most so many.
+        /// Maximum number of results.
         limit: u16,
     },
-    /// A page of a table, in the order of keys. No edge may ask it.
+    /// A page of a table, ordered by key. Edges may not send this query.
     Entries {
-        /// All keys begin so.
+        /// The key prefix.
         prefix: SmolStr,
-        /// Exclusive.
+        /// Exclusive lower bound.
         after: Option<SmolStr>,
-        /// At most so many.
+        /// Maximum number of results.
         limit: u16,
     },
-    /// Asked by a newer node: its owner refuses it with `unknown_type`.
+    /// Sent by a newer node. The owner rejects it with `unknown_type`.
     Unknown(Unknown),
 }
 
-/// The last line of a page of [`Query::Recent`]. All pages after it are in the order that was when
-/// the first page was read.
+/// The cursor for [`Query::Recent`]: the last entry of a page. Later pages keep the order that
+/// applied when the first page was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct InboxPlace {
-    /// When the first page was read or, if that tells it, when the conversation was last active that
-    /// was the last one to be so; milliseconds since 1970. What came later changes no order.
+    /// The snapshot time in Unix milliseconds: when the first page was read, or the most recent
+    /// activity at that point if that is equivalent. Later activity does not affect the order.
     pub as_of_ms: u64,
-    /// When this conversation was last active, as of then.
+    /// The conversation's last activity as of the snapshot.
     pub active_ms: u64,
-    /// Which conversation.
+    /// The conversation.
     pub conversation: ConversationId,
-    /// It was among the pinned ones, which come first.
+    /// Whether the conversation was pinned. Pinned conversations sort first.
     #[serde(default)]
     pub is_pinned: bool,
 }

@@ -1,4 +1,4 @@
-//! What a user asks of a conversation through an edge.
+//! Commands that users send through an edge.
 
 use smol_str::SmolStr;
 
@@ -8,107 +8,109 @@ use crate::ids::{ClientMsgId, ConversationId, InviteKey, UserId};
 use crate::message::Draft;
 use crate::person::{ConversationSettingsChange, ProfileChange};
 
-/// What a user may change.
+/// A change requested by a user.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum UserCommand {
-    /// A new group. The id was drawn by the edge; creating it twice is one creation.
+    /// Creates a group. The edge generates the id, which makes the command idempotent.
     CreateGroup {
-        /// Its name.
+        /// The group name, 1 to 256 bytes.
         name: SmolStr,
-        /// Besides the creator.
+        /// Initial members in addition to the creator.
         members: Vec<UserId>,
     },
-    /// The direct conversation of the actor and another user: created, or found.
+    /// Creates or returns the direct conversation between the actor and another user.
     OpenDirect {
         /// The other user.
         with: UserId,
     },
-    /// A message.
+    /// Sends a message.
     Send(Draft),
-    /// Changes the members of a group; all or nothing.
+    /// Changes the members of a group atomically.
     ChangeMembers {
-        /// Become members.
+        /// Users to add as members.
         add: Vec<UserId>,
-        /// Are members no longer.
+        /// Users to remove.
         remove: Vec<UserId>,
-        /// Get this role.
+        /// Roles to assign, by user id.
         roles: Vec<(UserId, Role)>,
     },
-    /// Changes a message that is there.
+    /// Changes an existing message.
     Amend {
-        /// The user's own name for this change, remembered like that of a send.
+        /// The idempotency key, remembered like that of a send.
         client_msg_id: ClientMsgId,
-        /// The message.
+        /// The `seq` of the message.
         seq: u64,
-        /// How.
+        /// The change to apply.
         amendment: Amendment,
     },
-    /// The actor has shown a token: from now on they have a stream of their own.
+    /// Creates the actor's user stream once they have authenticated.
     Register,
-    /// Changes what the members of a group agree on.
+    /// Changes a group's settings.
     ChangeSettings(Vec<Setting>),
-    /// The actor goes. The last owner leaves the group to another member.
+    /// Removes the actor from the group. If they are the last owner, another member becomes owner.
     Leave,
-    /// Pins a message, or takes the pin off.
+    /// Pins or unpins a message.
     Pin {
-        /// The message.
+        /// The `seq` of the message.
         seq: u64,
-        /// False: it is pinned no longer.
+        /// `true` pins the message, `false` unpins it.
         pinned: bool,
     },
-    /// A new invite link. Its secret was drawn by the edge; making it twice is making it once.
+    /// Creates an invite link. The edge generates the secret, which makes the command idempotent.
     Invite {
-        /// Of its code.
+        /// The hash of the invite code.
         key: InviteKey,
-        /// So many users may join by it; none: any number.
+        /// Maximum number of users who may join with the invite. `None` means unlimited.
         max_uses: Option<u32>,
-        /// It lasts so long, milliseconds.
+        /// Lifetime in milliseconds.
         ttl_ms: u64,
     },
-    /// The actor joins by an invite link.
+    /// Adds the actor to the group through an invite link.
     Join {
-        /// Of its code.
+        /// The hash of the invite code.
         key: InviteKey,
     },
-    /// An invite link is worth nothing any more.
+    /// Revokes one or all invite links.
     RevokeInvites {
-        /// Of its code; none: all of the group.
+        /// The hash of the invite code, or `None` for all of the group's invites.
         key: Option<InviteKey>,
     },
-    /// To the user's own stream: changes what they say of themself, and what they allow.
+    /// To the user stream: changes the user's profile and settings.
     ChangeProfile(ProfileChange),
-    /// To the user's own stream: they block another, or no longer do. Then the same to the direct
-    /// conversation of the two, which need not be there.
+    /// Blocks or unblocks another user. Sent first to the user stream, then to the direct
+    /// conversation of the two, which need not exist yet.
     Block {
-        /// Who.
+        /// The user.
         user: UserId,
-        /// False: no longer.
+        /// `true` blocks the user, `false` unblocks them.
         active: bool,
-        /// To the direct conversation: what the own stream has answered. There it says nothing.
+        /// For the direct conversation, the position that the user stream returned. The user stream
+        /// ignores it.
         since: Option<Since>,
     },
-    /// To the user's own stream: what they want of one of their conversations.
+    /// To the user stream: changes the user's settings for one conversation.
     Configure {
-        /// Which conversation.
+        /// The conversation.
         conversation: ConversationId,
-        /// What is to change.
+        /// The settings to change.
         change: ConversationSettingsChange,
     },
 }
 
-/// A change of a message.
+/// A change to an existing message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub enum Amendment {
-    /// Its body, mentions and `meta` become those of this draft. What it replies to stays.
+    /// Replaces the body, mentions and `meta` with those of the draft. The reply target is
+    /// unchanged.
     Edit(Draft),
-    /// It loses its content and its reactions.
+    /// Removes the content and reactions.
     Delete,
-    /// The user reacts to it, or no longer does.
+    /// Adds or removes a reaction.
     React {
-        /// 1..64 bytes.
+        /// The reaction, 1 to 64 bytes of UTF-8.
         emoji: SmolStr,
-        /// False: no longer.
+        /// `true` adds the reaction, `false` removes it.
         active: bool,
     },
 }

@@ -1,4 +1,4 @@
-//! A conversation's id, and the derived ids of direct conversations and user streams.
+//! Conversation ids, including the derived ids of direct conversations and user streams.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,27 +8,26 @@ use sha2::{Digest, Sha256};
 
 use super::{BASE32, Durability, IdError, RegionId, ShardId, TenantId, UserId, ZoneId};
 
-/// What kind of conversation it is.
+/// The kind of a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum ConversationKind {
-    /// Named, with roles.
+    /// A named conversation whose members have roles.
     Group,
-    /// Two users, registered once under a key made of both.
+    /// The conversation between two users. Each pair has at most one.
     Direct,
-    /// A user's own stream: joined, left, own cursors. One member.
+    /// A user's own stream of joins, leaves and settings. Never appears in an inbox.
     User,
-    /// The people of a tenant whose names begin with one letter. Nobody is in it, and no client
-    /// sees it.
+    /// A tenant's user directory for one initial letter. Has no members and is hidden from clients.
     People,
-    /// A group for many readers, who do not see each other.
+    /// A group for many readers who cannot see each other.
     Channel,
-    /// A table of a service. Nobody is in it, and no client sees it.
+    /// A service's table. Has no members and is hidden from clients.
     Registry,
 }
 
 impl ConversationKind {
-    /// Whether it has a name, roles, settings and invite links: a group, or a channel.
+    /// Returns whether this kind has a name, roles, settings and invite links.
     #[must_use]
     pub fn has_roles(self) -> bool {
         match self {
@@ -37,22 +36,22 @@ impl ConversationKind {
         }
     }
 
-    /// Whether users write messages in it.
+    /// Returns whether users post messages in this kind of conversation.
     #[must_use]
     pub fn is_chat(self) -> bool {
         self.has_roles() || self == Self::Direct
     }
 }
 
-/// A conversation. Carries the zone, the durability class, the birth region and the birth shard, so
-/// that an edge finds the owner without asking anyone.
+/// A conversation id. It encodes the zone, durability class, and original region and shard, so that
+/// an edge can locate the owner without a lookup.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct ConversationId {
-    /// What kind.
+    /// The kind of conversation.
     pub kind: ConversationKind,
-    /// The shard in which it was born.
+    /// The shard in which the conversation was created.
     pub shard: ShardId,
-    /// Random for a group, derived for a direct conversation and for a user's own stream.
+    /// Random for a group. Derived for a direct conversation or a user stream.
     pub unique: [u8; 16],
 }
 
@@ -60,32 +59,34 @@ const CONVERSATION_BYTES: usize = 23;
 const CONVERSATION_PREFIX: &str = "cnv_";
 
 impl ConversationId {
-    /// The 16 bytes that name the direct conversation of two users, whoever asks first.
+    /// Derives the unique part of a direct conversation's id. The order of the users does not
+    /// matter.
     #[must_use]
     pub fn direct_key(tenant: &TenantId, a: &UserId, b: &UserId) -> [u8; 16] {
         let (first, second) = if a <= b { (a, b) } else { (b, a) };
         derive(&["direct", tenant.as_str(), first.as_str(), second.as_str()])
     }
 
-    /// The 16 bytes that name a user's own stream.
+    /// Derives the unique part of a user stream's id.
     #[must_use]
     pub fn user_key(tenant: &TenantId, user: &UserId) -> [u8; 16] {
         derive(&["user", tenant.as_str(), user.as_str()])
     }
 
-    /// The 16 bytes that name the directory of a tenant's people under a letter.
+    /// Derives the unique part of the id of a tenant's directory for one letter.
     #[must_use]
     pub fn directory_key(tenant: &TenantId, letter: char) -> [u8; 16] {
         derive(&["directory", tenant.as_str(), letter.encode_utf8(&mut [0; 4])])
     }
 
-    /// The 16 bytes that name a tenant's table.
+    /// Derives the unique part of the id of a tenant's table.
     #[must_use]
     pub fn table_key(tenant: &TenantId, table: &str) -> [u8; 16] {
         derive(&["table", tenant.as_str(), table])
     }
 
-    /// The binary form: 23 bytes, version and kind and class first. Also the key in stores.
+    /// Encodes the id as 23 bytes, starting with version, kind and class. Also used as the key in
+    /// stores.
     #[must_use]
     pub fn to_bytes(self) -> [u8; CONVERSATION_BYTES] {
         let kind = match self.kind {
@@ -109,10 +110,10 @@ impl ConversationId {
         out
     }
 
-    /// The inverse of [`ConversationId::to_bytes`].
+    /// Decodes the output of [`ConversationId::to_bytes`].
     ///
     /// # Errors
-    /// When the length, the version, the kind or the class is not one we know.
+    /// Fails if the length is wrong, or the version or kind is unknown.
     pub fn from_bytes(bytes: &[u8]) -> Result<Self, IdError> {
         let err = |why| IdError { what: "conversation id", why };
         let bytes: &[u8; CONVERSATION_BYTES] = bytes.try_into().map_err(|_| err("wrong length"))?;
@@ -139,7 +140,8 @@ impl ConversationId {
     }
 }
 
-/// SHA-256 over length-prefixed parts, cut to 16 bytes: no two lists of parts share an input.
+/// SHA-256 truncated to 16 bytes. The parts are length-prefixed so that different lists never
+/// produce the same input.
 fn derive(parts: &[&str]) -> [u8; 16] {
     let mut hash = Sha256::new();
     for part in parts {

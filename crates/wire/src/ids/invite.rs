@@ -1,4 +1,4 @@
-//! The code of an invite link.
+//! Invite codes.
 
 use std::fmt;
 use std::str::FromStr;
@@ -11,21 +11,22 @@ const PREFIX: &str = "inv_";
 const SECRET_BYTES: usize = 16;
 const CONVERSATION_BYTES: usize = 23;
 
-/// What an invite link carries: the conversation that it leads to, and a secret. So no table of
-/// codes is needed, and nobody guesses one. Nodes and stores keep only its [`InviteKey`].
+/// The content of an invite link: the conversation id and a secret. Codes therefore need no lookup
+/// table and cannot be guessed. Nodes and stores keep only the [`InviteKey`].
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub struct InviteCode {
-    /// Where it leads to.
+    /// The conversation to join.
     pub conversation: ConversationId,
-    /// Drawn at random.
+    /// A random secret.
     pub secret: [u8; SECRET_BYTES],
 }
 
-/// By this the home of a conversation recognises a code. The code does not follow from it.
+/// The hash by which a conversation's home recognizes an invite code. The code cannot be recovered
+/// from it.
 pub type InviteKey = [u8; 16];
 
 impl InviteCode {
-    /// What the home of the conversation knows of it.
+    /// Returns the hash that the conversation's home stores.
     #[must_use]
     pub fn key(&self) -> InviteKey {
         let mut hash = Sha256::new();
@@ -44,7 +45,7 @@ impl fmt::Display for InviteCode {
     }
 }
 
-/// It is a secret.
+/// Omits the secret.
 impl fmt::Debug for InviteCode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "an invite to {}", self.conversation)
@@ -70,7 +71,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_code_survives_text_and_its_key_does_not_betray_it() {
+    fn invite_code_round_trips_and_its_key_hides_the_secret() {
         let conversation = ConversationId::from_bytes(&[0x10; 23]).unwrap();
         let code = InviteCode { conversation, secret: [7; 16] };
         assert_eq!(code.to_string().parse(), Ok(code));

@@ -1,4 +1,4 @@
-//! What names a message: the sender's own id for it, and the id that everyone derives from it.
+//! Message identifiers: the sender's idempotency key and the id derived from it.
 
 use std::fmt;
 
@@ -8,13 +8,13 @@ use sha2::{Digest, Sha256};
 use super::{BASE32, ConversationId, UserId, name};
 use crate::limits;
 
-/// A message, derived from what its sender called it: the same after a retry, a takeover or a
-/// salvage.
+/// A message id. It is derived from the sender's `client_msg_id`, so it is stable across retries,
+/// takeovers and salvage.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct MessageId([u8; 16]);
 
 impl MessageId {
-    /// The id of the message that `sender` sent as `client_msg_id`.
+    /// Derives the id of the message that `sender` sent with `client_msg_id`.
     #[must_use]
     pub fn derive(
         conversation: &ConversationId,
@@ -51,7 +51,7 @@ impl Serialize for MessageId {
 }
 
 name! {
-    /// What a sender calls their message: 1..64 of `A-Za-z0-9_-`, remembered 30 days.
+    /// A sender's idempotency key: 1 to 64 characters of `A-Za-z0-9_-`, remembered for 30 days.
     ClientMsgId, "client_msg_id", |text| {
         if text.is_empty() {
             return Err("empty");
@@ -60,7 +60,7 @@ name! {
             return Err("longer than 64 characters");
         }
         if !text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-') {
-            return Err("has a character other than A-Z, a-z, 0-9, _ and -");
+            return Err("contains a character other than A-Z, a-z, 0-9, _ and -");
         }
         Ok(())
     }

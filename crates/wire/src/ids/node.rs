@@ -1,4 +1,4 @@
-//! Nodes of the mesh, as their certificates name them.
+//! Node identities, as stated in their certificates.
 
 use std::fmt;
 use std::str::FromStr;
@@ -8,31 +8,30 @@ use serde::{Deserialize, Serialize};
 use super::{IdError, RegionId, label, name};
 
 name! {
-    /// The name of a node inside its region and role, such as `1`.
+    /// The name of a node within its region and role, such as `1`.
     NodeName, "node name", label
 }
 
-/// What a node does.
+/// The role of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum NodeRole {
-    /// Ends WebSockets; holds no durable state.
+    /// Terminates client connections and holds no durable state.
     Edge,
-    /// Sequences, persists, feeds.
+    /// Orders, persists and distributes changes.
     Core,
-    /// Runs services on the log in the store; owns no shard.
+    /// Runs services from the log in the store and owns no shards.
     Worker,
 }
 
-/// A node: its region, role and name, as its certificate proves them. Printed and parsed as
-/// `r1/core/2`.
+/// A node's region, role and name, authenticated by its certificate. Formatted as `r1/core/2`.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct NodeId {
-    /// The region it may speak for.
+    /// The node's region.
     pub region: RegionId,
-    /// The role it may speak for.
+    /// The node's role.
     pub role: NodeRole,
-    /// Its name inside the region and role.
+    /// The node's name within its region and role.
     pub name: NodeName,
 }
 
@@ -56,22 +55,23 @@ impl FromStr for NodeId {
         let (Some(region), Some(role), Some(name), None) =
             (parts.next(), parts.next(), parts.next(), parts.next())
         else {
-            return Err(err("is not of the form r1/core/2"));
+            return Err(err("expected the form r1/core/2"));
         };
         let region =
-            region.strip_prefix('r').and_then(number).ok_or(err("has no region number"))?;
+            region.strip_prefix('r').and_then(number).ok_or(err("invalid region number"))?;
         let role = match role {
             "edge" => NodeRole::Edge,
             "core" => NodeRole::Core,
             "worker" => NodeRole::Worker,
-            _ => return Err(err("has a role other than edge, core and worker")),
+            _ => return Err(err("role must be edge, core or worker")),
         };
         Ok(Self { region: RegionId(region), role, name: NodeName::new(name)? })
     }
 }
 
-/// A number in its one spelling: no sign, no zeros in front. Two texts never name one node.
+/// Parses a number in canonical form (no sign, no leading zeros), so that each node has one
+/// spelling.
 fn number(text: &str) -> Option<u16> {
-    let is_bare = text == "0" || text.starts_with(|first| matches!(first, '1'..='9'));
-    text.parse().ok().filter(|_| is_bare)
+    let is_canonical = text == "0" || text.starts_with(|first| matches!(first, '1'..='9'));
+    text.parse().ok().filter(|_| is_canonical)
 }

@@ -1,33 +1,33 @@
-//! Who acts: tenants, their users, and the devices of a user.
+//! Principals: tenants, users and devices.
 
 use super::{name, opaque};
 
 name! {
-    /// A tenant. Tenants never see each other.
+    /// A tenant id. Tenants are isolated from each other.
     TenantId, "tenant", opaque
 }
 name! {
-    /// A user: opaque, 1..128 bytes, unique inside a tenant.
+    /// An opaque user id of 1 to 128 bytes, unique within a tenant.
     UserId, "user id", opaque
 }
 name! {
-    /// A device of a user: opaque, 1..128 bytes.
+    /// An opaque device id of 1 to 128 bytes.
     DeviceId, "device id", opaque
 }
 
 impl UserId {
-    /// The ids of bots begin so. No identity provider may name one.
+    /// Prefix of bot ids. Tokens from identity providers may not use it.
     pub const BOT_PREFIX: &str = "bot:";
-    /// The ids of incoming webhooks begin so. No token may name one.
+    /// Prefix of incoming webhook ids. No token may use it.
     pub const HOOK_PREFIX: &str = "hook:";
 
-    /// Whether it names a program: a bot or an incoming webhook.
+    /// Returns whether this is a bot or an incoming webhook.
     #[must_use]
     pub fn is_bot(&self) -> bool {
         self.0.starts_with(Self::BOT_PREFIX) || self.is_hook()
     }
 
-    /// Whether it names an incoming webhook.
+    /// Returns whether this is an incoming webhook.
     #[must_use]
     pub fn is_hook(&self) -> bool {
         self.0.starts_with(Self::HOOK_PREFIX)

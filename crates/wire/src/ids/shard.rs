@@ -1,29 +1,29 @@
-//! Where a conversation is ordered and stored: zones, regions, shards, and places in a shard log.
+//! Zones, regions, shards and positions in a shard log.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-/// A residency zone, by the number that the world file gives it. Numbers are never reused.
+/// A residency zone's number in the world file. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ZoneId(pub u16);
 
-/// A region, by the number that the world file gives it. Numbers are never reused.
+/// A region's number in the world file. Numbers are never reused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct RegionId(pub u16);
 
-/// How far an acknowledged message is durable.
+/// The replication that a change reaches before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum Durability {
-    /// A quorum inside the home datacenter.
+    /// A quorum within the home datacenter.
     Region,
     /// A quorum across the zone's datacenters.
     MultiRegion,
 }
 
 impl Durability {
-    /// As it stands in the protocol.
+    /// Returns the name used in the protocol.
     #[must_use]
     pub fn as_str(self) -> &'static str {
         match self {
@@ -39,47 +39,47 @@ impl fmt::Display for Durability {
     }
 }
 
-/// The term of one owner of one shard; only ever grows. 0 is before the first owner.
+/// The number of an owner's term for a shard. It only increases, and is 0 before the first owner.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 pub struct Epoch(pub u64);
 
 impl Epoch {
-    /// The term after this one.
+    /// Returns the next epoch.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
 }
 
-/// A place in a shard log. The first slot is 0.
+/// An index into a shard log, starting at 0.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 pub struct Slot(pub u64);
 
 impl Slot {
-    /// The slot after this one.
+    /// Returns the next slot.
     #[must_use]
     pub fn next(self) -> Self {
         Self(self.0 + 1)
     }
 }
 
-/// A slot together with the epoch that wrote it. Marks, cursors and projections order by (epoch,
-/// slot): after a fork the successor's slots start lower than what was lost, and must still win.
+/// A slot and the epoch that wrote it. Marks, cursors and projections compare by (epoch, slot):
+/// after a fork, the successor's slots start below the lost ones but must still take precedence.
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
 pub struct Position {
-    /// The term that wrote the slot.
+    /// The epoch that wrote the slot.
     pub epoch: Epoch,
     /// The slot.
     pub slot: Slot,
 }
 
-/// A slice of the conversations of one (zone, home region, durability class).
+/// A partition of the conversations that share a zone, home region and durability class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ShardId {
     /// The residency zone.
@@ -88,7 +88,7 @@ pub struct ShardId {
     pub home: RegionId,
     /// The durability class.
     pub durability: Durability,
-    /// Which slice.
+    /// The partition index.
     pub n: u16,
 }
 

@@ -1,4 +1,4 @@
-//! The content of a message, by how it can be read.
+//! Message bodies: plaintext, encrypted at rest, or end-to-end encrypted.
 
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
@@ -6,45 +6,45 @@ use smol_str::SmolStr;
 
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack, pack_record};
 
-/// The content of a message. A new kind adds a variant here, and every match on it answers for it.
+/// The content of a message.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Body {
-    /// In the clear: in memory and between nodes.
+    /// Plaintext, used in memory and between nodes.
     Text(String),
-    /// At rest: encrypted under a key of the zone.
+    /// Encrypted at rest with a zone key.
     Sealed(Sealed),
-    /// Encrypted end to end: no node can read it.
+    /// End-to-end encrypted. No node can read it.
     Opaque(Opaque),
-    /// Written by a newer node: kept and passed on.
+    /// Written by a newer node. Preserved and forwarded unchanged.
     Unknown(Unknown),
 }
 
-/// An AEAD ciphertext of a body, with what its reader needs beside the key.
+/// The AEAD ciphertext of a body and its decryption parameters.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Sealed {
-    /// Names the key. Once the key is deleted, nobody can read the body.
+    /// Identifies the key. Deleting the key makes the body unreadable.
     pub key_id: SmolStr,
-    /// Never used twice with one key.
+    /// Unique per key.
     pub nonce: Bytes,
-    /// Ends with the tag.
+    /// The ciphertext followed by the authentication tag.
     pub ciphertext: Bytes,
 }
 
-/// Bytes that only the members' devices can read.
+/// Content that only the members' devices can decrypt.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Opaque {
-    /// Names how devices read it.
+    /// Identifies the encryption scheme.
     pub scheme: SmolStr,
-    /// 1..16384 bytes.
+    /// The ciphertext, 1 to 16384 bytes.
     pub content: Bytes,
 }
 
 crate::record!(Sealed, Opaque);
 
 impl Body {
-    /// The text, if it is in the clear.
+    /// Returns the text if the body is plaintext.
     #[must_use]
     pub fn text(&self) -> Option<&str> {
         match self {
@@ -53,7 +53,7 @@ impl Body {
         }
     }
 
-    /// The name of a kind that a client cannot be shown as text.
+    /// Returns the `body_kind` for a body that cannot be shown as text.
     #[must_use]
     pub fn unreadable(&self) -> Option<&'static str> {
         match self {
@@ -64,7 +64,7 @@ impl Body {
         }
     }
 
-    /// Its number, and all its bytes in order: two bodies are the same when these are.
+    /// Returns the kind and all content bytes in order. Two bodies are equal if these are equal.
     #[must_use]
     pub fn parts(&self) -> (u16, [&[u8]; 3]) {
         match self {
@@ -77,7 +77,7 @@ impl Body {
         }
     }
 
-    /// An upper estimate of its bytes, without encoding it.
+    /// Returns an upper bound on the encoded size without encoding the body.
     #[must_use]
     pub fn encoded_len(&self) -> usize {
         let (_, parts) = self.parts();

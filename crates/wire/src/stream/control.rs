@@ -1,4 +1,4 @@
-//! What nodes ask of each other that concerns no conversation.
+//! Requests between nodes that are not tied to a conversation.
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
@@ -6,59 +6,59 @@ use crate::command::Refusal;
 use crate::ids::{ShardId, TenantId, UserId};
 use crate::presence::DevicePresence;
 
-/// A request of one node to another.
+/// A request from one node to another.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeRequest {
-    /// From core to core: I am giving this shard up, it is yours to claim.
+    /// From core to core: the sender is releasing this shard, and the receiver should claim it.
     Handover {
-        /// Named by the reply; unique on the stream.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
         /// The shard.
         shard: ShardId,
     },
-    /// From edge to edge: the user of this session goes on at mine. It is asked of the edge that
-    /// has made the session's ticket, which says whether the ticket is used for the first time.
+    /// From edge to edge: the session is being resumed at the sender. Sent to the edge that issued
+    /// the ticket, which checks that it has not been used before.
     EndSession {
-        /// As above.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
-        /// Of the session, at its edge.
+        /// The session's id at the issuing edge.
         session: u64,
-        /// Its user.
+        /// The session's user.
         user: UserId,
-        /// Their tenant.
+        /// The user's tenant.
         tenant: TenantId,
-        /// The number of the ticket, which no other has.
+        /// The unique id of the ticket.
         ticket: u128,
-        /// When it was made, milliseconds since 1970.
+        /// When the ticket was issued, in Unix milliseconds.
         made_ms: u64,
     },
-    /// A request of a newer node.
+    /// A request from a newer node.
     Unknown(Unknown),
 }
 
-/// The answer to a request.
+/// The response to a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum NodeReply {
-    /// What became of a request.
+    /// The outcome of a request.
     Done {
-        /// The request's number.
+        /// The id of the request.
         rid: u64,
-        /// Done, or why not.
+        /// Success, or the reason for the rejection.
         result: Result<(), Refusal>,
     },
-    /// To [`NodeRequest::EndSession`]: the ticket was good.
+    /// Response to [`NodeRequest::EndSession`]: the ticket was valid.
     SessionEnded {
-        /// The request's number.
+        /// The id of the request.
         rid: u64,
-        /// What the device had set.
+        /// The presence state of the ended session.
         device: DevicePresence,
     },
-    /// The request was of a kind that this node does not know.
+    /// This node does not recognize the kind of the request.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// An answer of a newer node.
+    /// A response from a newer node.
     Unknown(Unknown),
 }
 

@@ -1,4 +1,4 @@
-//! What the owner of a shard says.
+//! Frames sent by the owner of a shard.
 
 use bytes::Bytes;
 
@@ -12,66 +12,65 @@ use crate::signal::Signalled;
 /// A frame from the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromOwner {
-    /// The answer to a request.
+    /// The response to a request.
     Reply {
-        /// The request's number.
+        /// The id of the request.
         rid: u64,
-        /// What it came to.
+        /// The result.
         result: Result<Answer, Refusal>,
     },
-    /// Changes of watched conversations, in `ver` order within each.
+    /// Changes to watched conversations, in `ver` order within each conversation.
     Feed {
-        /// Oldest first.
+        /// The changes, oldest first.
         deliveries: Vec<Delivery>,
     },
-    /// This watch fell too far behind and was dropped. Watch again after the last `ver` seen.
+    /// The watch fell too far behind and was dropped. Watch again from the last `ver` received.
     Lagged {
         /// The conversation.
         conversation: ConversationId,
     },
-    /// The conversation is in another shard. Ask there, and watch there after the last `ver` seen.
+    /// The conversation has moved to another shard. Retry there, and watch from the last `ver`
+    /// received.
     Moved {
-        /// The request that this answers; none: the watch has ended here.
+        /// The id of the request, or `None` if this frame ends a watch.
         rid: Option<u64>,
         /// The conversation.
         conversation: ConversationId,
-        /// Where it is. Of several that a node has heard of, the one with the highest generation
-        /// counts.
+        /// The new placement. If a node learns of several, the highest generation wins.
         placement: Home,
     },
-    /// In a watched conversation.
+    /// A signal in a watched conversation.
     Signal(Signalled),
     /// The last frame of the stream.
     End(StreamEnd),
-    /// The other side sent a frame of a kind that the owner does not know.
+    /// The owner received a frame of a kind that it does not recognize.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// A frame of a newer owner.
+    /// A frame from a newer owner.
     Unknown(Unknown),
 }
 
-/// Why an owner ends a shard stream. Whatever it had not answered, it did not and will not do in
-/// this term; whether an unanswered command was committed is unknown until its owner is asked
-/// again.
+/// The reason an owner closes a shard stream. The owner does no further work on pending requests in
+/// this term. Whether a pending command was committed is unknown until it is retried.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamEnd {
-    /// Not this node; perhaps that one.
+    /// This node does not own the shard.
     NotOwner {
-        /// The owner as far as this node knows.
+        /// The owner according to this node.
         owner: Option<NodeId>,
     },
-    /// The node is going away, or its term has ended.
+    /// The node is shutting down, or its term has ended.
     Stopping,
-    /// For a reason of a newer owner.
+    /// A reason from a newer owner.
     Unknown(Unknown),
 }
 
 frame!(FromOwner);
 numbered!(StreamEnd);
 
-/// The number of [`FromOwner::Feed`].
+/// The kind of [`FromOwner::Feed`].
 const FEED: u16 = 17;
 
 impl Numbered for FromOwner {
@@ -136,15 +135,15 @@ impl Numbered for StreamEnd {
     }
 }
 
-/// A [`FromOwner::Feed`] put together from deliveries that were encoded once
-/// ([`Delivery::to_bytes`]) and are shared by all streams that get them.
+/// Assembles a [`FromOwner::Feed`] from deliveries that were encoded once with
+/// [`Delivery::to_bytes`] and are shared between streams.
 #[must_use]
 pub fn feed_frame(encoded: &[Bytes]) -> Bytes {
     let bytes = encoded.iter().map(Bytes::len).sum::<usize>();
     let mut frame = Vec::with_capacity(16 + bytes);
     frame.extend_from_slice(&FEED.to_be_bytes());
     frame.push(0);
-    // A postcard sequence is its length and then its elements, one after the other.
+    // Postcard encodes a sequence as its length followed by its elements.
     write(&encoded.len(), &mut frame);
     for delivery in encoded {
         frame.extend_from_slice(delivery);

@@ -1,8 +1,7 @@
-//! How a link and its streams begin: the header of every stream, and the notices on the control
-//! stream of a link.
+//! Stream headers, and the notices on a link's control stream.
 //!
-//! A header or a purpose that the reader does not know refuses its stream; the link lives on. A
-//! notice that it does not know is passed over.
+//! An unrecognized header or purpose rejects only its stream, not the link. An unrecognized notice
+//! is ignored.
 
 use std::net::SocketAddr;
 
@@ -13,104 +12,106 @@ use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack, 
 use crate::ids::{NodeId, ShardId, ZoneId};
 use crate::version::Features;
 
-/// Longest header or notice, bytes.
+/// Maximum size of a header or notice.
 pub const HEADER_BYTES_MAX: usize = 64 * 1024;
-/// Most links named in one report.
+/// Maximum number of links in one report.
 pub const REPORTED_LINKS_MAX: usize = 1024;
 
-/// First frame of a stream.
+/// The first frame of a stream.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum StreamHeader {
-    /// The control stream of a link: its first, opened by the dialler.
+    /// The control stream: the first stream of a link, opened by the dialing node.
     Control,
-    /// A channel for a user of the mesh.
+    /// A channel for a component that uses the mesh.
     Open {
-        /// What for.
+        /// The purpose of a channel.
         purpose: Purpose,
-        /// What the opener can do.
+        /// The features of the node that opens the channel.
         features: Features,
     },
-    /// Carry the rest of this stream to that node, over your own link.
+    /// Requests that the receiver forward the rest of this stream to the given node over its own
+    /// link.
     Relay(NodeId),
-    /// The rest comes through me from this node, which proves itself.
+    /// The rest of this stream is forwarded from the given node, which authenticates itself.
     Relayed(NodeId),
-    /// A header of a newer node.
+    /// A header from a newer node.
     Unknown(Unknown),
 }
 
-/// What a channel is for.
+/// The purpose of a channel.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Purpose {
     /// Commands, queries and the feed of one shard.
     Shard(ShardId),
-    /// Requests between two nodes that concern no conversation.
+    /// Requests between two nodes that are not tied to a conversation.
     Control,
-    /// Between two edges: who is there.
+    /// Presence updates between two edges.
     Presence,
-    /// From an edge to a core: what its region has of conversations that are served elsewhere.
+    /// From an edge to a core: local reads of conversations that are served in another region.
     Replica,
-    /// What one owner sends of a shard. An edge opens it to a core of its region, the feed relay,
-    /// and that core to the owner. Only [watches](super::ToOwner::Watch) go there.
+    /// One owner's feed for a shard. An edge opens it to the feed relay, a core in its region,
+    /// which opens it to the owner. It carries only [watches](super::ToOwner::Watch).
     Feed {
         /// The shard.
         shard: ShardId,
-        /// The owner to which the edge has a stream.
+        /// The owner that the edge is connected to.
         owner: NodeId,
     },
-    /// For the console: one question and one answer, in JSON, about how a node stands.
+    /// One JSON request and response about a node's status, for the console.
     Report,
     /// One call to a service.
     Service,
-    /// A purpose of a newer node: the mesh refuses the channel.
+    /// A purpose from a newer node. The mesh rejects the channel.
     Unknown(Unknown),
 }
 
-/// On the control stream, both ways; the first is a hello.
+/// A frame on the control stream, in either direction. The first is always `Hello`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Notice {
-    /// Who I say I am.
+    /// The sender's identity and capabilities.
     Hello(Hello),
-    /// My healthy links: to whom, and the measured round trip in microseconds.
+    /// The sender's healthy links: each peer and its measured round-trip time in microseconds.
     Links(Vec<(NodeId, u32)>),
-    /// What my world is now.
+    /// Digests of the sender's current world file.
     World(WorldClaim),
-    /// My wall clock, milliseconds since 1970.
+    /// The sender's wall clock, in Unix milliseconds.
     Clock(u64),
-    /// A notice of a newer node.
+    /// A notice from a newer node.
     Unknown(Unknown),
 }
 
-/// What a node says of the world that it runs in.
+/// Digests of the world file that a node runs with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct WorldClaim {
-    /// Of everything in it; nodes that differ are told, no more: worlds change node by node.
+    /// Digest of the whole world. A mismatch is only reported, because a new world is rolled out
+    /// one node at a time.
     pub digest: u64,
-    /// Of the founding values of each zone, which must never differ.
+    /// Digest of each zone's founding values, which must be the same on all nodes.
     pub founding: Vec<(ZoneId, u64)>,
 }
 
 crate::record!(WorldClaim);
 
-/// A node's claim on a new link.
+/// A node's introduction on a new link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct Hello {
-    /// Must be what the certificate proves.
+    /// The node's id, which must match its certificate.
     pub node: NodeId,
-    /// What it can do.
+    /// The features that the node supports.
     pub features: Features,
-    /// It goes away soon.
+    /// Whether the node is draining.
     pub draining: bool,
-    /// The number of its start: larger at every one.
+    /// Increases each time the node starts.
     pub incarnation: u64,
-    /// Where it can be dialled.
+    /// The address at which the node accepts connections.
     pub addr: SocketAddr,
-    /// The dialler's name for this connection; the acceptor repeats it.
+    /// The dialing node's id for this connection. The accepting node echoes it.
     pub connection: u64,
-    /// The last connection with you that I know to be lost.
+    /// The most recent connection to the receiver that the sender knows was lost.
     pub lost: Option<u64>,
-    /// The world that it runs in.
+    /// Digests of the node's world file.
     pub world: WorldClaim,
 }
 
@@ -200,7 +201,7 @@ impl Numbered for Notice {
             2 => {
                 let links: Vec<(NodeId, u32)> = fields.fields()?;
                 if links.len() > REPORTED_LINKS_MAX {
-                    let why = format!("{} links in one report", links.len());
+                    let why = format!("too many links in one report: {}", links.len());
                     return Err(CodecError::Fields(why));
                 }
                 Self::Links(links)

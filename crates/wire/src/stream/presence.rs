@@ -1,64 +1,64 @@
-//! What edges tell each other of who is there. The asked edge is the presence hub of a region.
+//! Presence frames between an edge and a region's presence hub.
 //!
-//! An edge asks under numbers of its own, which it never uses twice on a stream. So a change costs
-//! four bytes, and a late one is never taken for that of another user.
+//! The edge assigns each watched user a number that it never reuses on a stream. An update
+//! therefore takes four bytes, and a late update cannot be attributed to the wrong user.
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
 use crate::presence::{Presence, Privacy, TenantUser};
 
-/// Most users named in one frame.
+/// Maximum number of users in one frame.
 pub const PRESENCE_USERS_PER_FRAME: usize = 2_000;
-/// A frame in which so many users are blocked takes nobody's privacy any more.
+/// Once a frame contains this many blocked users, no further privacy settings are added to it.
 pub const PRESENCE_BLOCKS_PER_FRAME: usize = 20_000;
 
 /// A frame to a presence hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToPresenceHub {
-    /// These users have sessions here, or have them no more.
+    /// Reports users who have gained or lost sessions at the sending edge.
     Tell {
-        /// As they are now.
+        /// The users and their current presence.
         users: Vec<(TenantUser, Presence)>,
-        /// Whoever was not named on this stream has no session here.
+        /// If set, users that have not been reported on this stream have no session at the sender.
         is_all: bool,
-        /// What they let others see, where that is news: by their place in `users`.
+        /// Changed privacy settings, by index into `users`.
         privacy: Vec<(u32, Privacy)>,
     },
-    /// Tell me of these users: at once, then when it changes.
+    /// Subscribes to users. The hub sends their current presence and then every change.
     Watch {
-        /// Each with its number.
+        /// The users and the numbers assigned to them.
         users: Vec<(u32, TenantUser)>,
     },
-    /// Tell me no more of these.
+    /// Unsubscribes from users.
     Unwatch {
-        /// Their numbers.
+        /// The numbers assigned to the users.
         users: Vec<u32>,
     },
-    /// The hub sent a frame of a kind that this node does not know.
+    /// The hub sent a frame of a kind that this node does not recognize.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// A frame of a newer node.
+    /// A frame from a newer node.
     Unknown(Unknown),
 }
 
 /// A frame from a presence hub.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FromPresenceHub {
-    /// These users are now so.
+    /// The presence of watched users changed.
     Changed {
-        /// By their numbers.
+        /// The new presence, by assigned number.
         users: Vec<(u32, Presence)>,
-        /// What users let others see, where that is news: by their numbers.
+        /// Changed privacy settings, by assigned number.
         privacy: Vec<(u32, Privacy)>,
     },
-    /// The edge sent a frame of a kind that this node does not know.
+    /// The edge sent a frame of a kind that this node does not recognize.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// A frame of a newer node.
+    /// A frame from a newer node.
     Unknown(Unknown),
 }
 

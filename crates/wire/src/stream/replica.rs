@@ -1,5 +1,5 @@
-//! What an edge asks of a core whose region holds the rows of a conversation and does not serve it.
-//! The core answers with a [`FromOwner::Reply`](super::FromOwner::Reply).
+//! Reads from a core whose region replicates a conversation but does not serve it. The core
+//! responds with [`FromOwner::Reply`](super::FromOwner::Reply).
 
 use serde::{Deserialize, Serialize};
 
@@ -11,37 +11,38 @@ use crate::ids::{ConversationId, Epoch};
 /// A frame to a replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToReplica {
-    /// Read this, if your region has everything of it up to a change.
+    /// Runs a query if the local region has all of the conversation's changes up to `as_of`.
     Read {
-        /// Named by the reply; unique on the stream.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
-        /// A member of the conversation, as of that change. The edge answers for it.
+        /// A member of the conversation as of that change. The edge is responsible for checking
+        /// this.
         reader: Actor,
         /// The conversation to read.
         conversation: ConversationId,
-        /// What to read.
+        /// The query.
         query: Query,
-        /// The change.
+        /// The change that the replica must have reached.
         as_of: AsOf,
     },
-    /// The replica sent a frame of a kind that this node does not know.
+    /// The replica sent a frame of a kind that this node does not recognize.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// A frame of a newer node.
+    /// A frame from a newer node.
     Unknown(Unknown),
 }
 
-/// How far an edge knows a conversation.
+/// The latest position of a conversation that an edge knows.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
 pub struct AsOf {
-    /// The last change.
+    /// The `ver` of the latest change.
     pub ver: u64,
-    /// The last message then.
+    /// The `seq` of the latest message at that change.
     pub seq: u64,
-    /// The term of that change.
+    /// The epoch of that change.
     pub epoch: Epoch,
 }
 

@@ -1,4 +1,4 @@
-//! The frames of one call to a service, in both directions.
+//! The frames of one service call, in both directions.
 
 use bytes::Bytes;
 
@@ -7,31 +7,32 @@ use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack, pack_recor
 use crate::command::Refusal;
 use crate::service::CallHead;
 
-/// The caller sends `Call` and its chunks. The service sends `Reply` and one chunk, then a chunk for
-/// each `Next`. So a slow reader leaves nothing in the window of a link that messages share.
+/// The caller sends `Call` and the request chunks. The service sends `Reply` and one chunk, then
+/// one more chunk for each `Next`. This keeps a slow reader from filling the flow-control window of
+/// a link that also carries messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CallFrame {
-    /// Begins the request.
+    /// Starts the request.
     Call(Box<CallHead>),
-    /// Begins the reply.
+    /// Starts the response.
     Reply {
-        /// Of HTTP.
+        /// The HTTP status code.
         status: u16,
-        /// Of HTTP.
+        /// The HTTP response headers.
         headers: Vec<(String, String)>,
     },
-    /// A part of a body.
+    /// A chunk of a body.
     Chunk {
-        /// May be empty.
+        /// The data, which may be empty.
         bytes: Bytes,
-        /// The body is complete with it.
+        /// Whether this is the last chunk.
         is_last: bool,
     },
-    /// Asks for the next chunk of the reply.
+    /// Requests the next chunk of the response.
     Next,
-    /// Ends the call, in place of the reply or of a chunk.
+    /// Ends the call with an error, instead of a reply or a chunk.
     Refused(Refusal),
-    /// Of a newer node.
+    /// A variant from a newer node.
     Unknown(Unknown),
 }
 

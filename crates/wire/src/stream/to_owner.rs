@@ -1,4 +1,4 @@
-//! What is asked of the owner of a shard.
+//! Frames sent to the owner of a shard.
 
 use super::{UNSUPPORTED, frame};
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, pack};
@@ -10,72 +10,72 @@ use crate::signal::Signal;
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[allow(clippy::large_enum_variant, reason = "a box would cost each draft an allocation")]
 pub enum ToOwner {
-    /// Do this.
+    /// Executes a command.
     Command {
-        /// Named by the reply; unique on the stream.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
-        /// The user who asks.
+        /// The requesting user.
         actor: Actor,
         /// The conversation to change.
         conversation: ConversationId,
-        /// What to do.
+        /// The command.
         command: Command,
     },
-    /// Tell me this.
+    /// Runs a query.
     Query {
-        /// As above.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
-        /// The user who asks; none when an edge asks for itself.
+        /// The requesting user, or `None` if the edge queries on its own behalf.
         actor: Option<Actor>,
         /// The conversation to read.
         conversation: ConversationId,
-        /// What to read.
+        /// The query.
         query: Query,
     },
-    /// Send me the changes of this conversation. Watching again is allowed, and asks about more
-    /// users.
+    /// Subscribes to a conversation's changes. A watch may be repeated to check the membership of
+    /// more users.
     Watch {
-        /// As above.
+        /// The request id, unique on the stream and echoed in the reply.
         rid: u64,
         /// The conversation to watch.
         conversation: ConversationId,
-        /// Start after this `ver`; none: after the head.
+        /// The `ver` to start after. `None` starts after the latest change.
         after_ver: Option<u64>,
-        /// Which of these are members?
+        /// The users whose membership the response reports.
         users: Vec<UserId>,
-        /// Of the change `after_ver` as the edge has it; none: it does not know. After a fork
-        /// another change may stand there, and the watch starts where they part.
+        /// The epoch of change `after_ver` at the edge, if known. After a fork the owner may have a
+        /// different change at that `ver`, and the watch then starts where the histories diverge.
         after_epoch: Option<Epoch>,
-        /// A feed relay sends the changes: only answer.
+        /// If set, the owner only replies, because a feed relay delivers the changes.
         relayed: bool,
     },
-    /// Send me no more changes of this conversation.
+    /// Unsubscribes from a conversation's changes.
     Unwatch {
         /// The conversation.
         conversation: ConversationId,
     },
-    /// Tell those who watch this conversation, if that costs nobody anything. Not answered.
+    /// Sends a best-effort signal to the conversation's watchers. There is no reply.
     Signal {
-        /// Who signals.
+        /// The signalling user.
         actor: Actor,
-        /// Where.
+        /// The conversation.
         conversation: ConversationId,
-        /// What.
+        /// The signal.
         signal: Signal,
     },
-    /// The owner sent a frame of a kind that this node does not know.
+    /// The owner sent a frame of a kind that this node does not recognize.
     Unsupported {
-        /// That kind.
+        /// The unrecognized kind.
         kind: u16,
     },
-    /// A frame of a newer node.
+    /// A frame from a newer node.
     Unknown(Unknown),
 }
 
 frame!(ToOwner);
 
 impl ToOwner {
-    /// Asks for what comes from now on, and for nothing else.
+    /// Creates a watch for future changes only, with no membership checks.
     #[must_use]
     pub fn watch_from_now(rid: u64, conversation: ConversationId) -> Self {
         let (after_ver, after_epoch, users) = (None, None, Vec::new());

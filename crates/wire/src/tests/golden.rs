@@ -1,6 +1,6 @@
-//! The bytes of every form stand in `tests/golden`. When one changes, nodes and logs of the version
-//! before it may no longer be understood: the test says which. `HEARTH_GOLDEN=write` writes the
-//! files anew.
+//! Compares every encoding with its file in `tests/golden`. A changed encoding may break
+//! compatibility with nodes and logs of the previous version. `HEARTH_GOLDEN=write` rewrites the
+//! files.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -20,30 +20,34 @@ pub(super) fn check<N: AsRef<str>>(family: &str, forms: impl IntoIterator<Item =
     }
     let golden = std::fs::read_to_string(&path).unwrap();
     for (golden, now) in golden.lines().zip(now.lines()) {
-        assert_eq!(now, golden, "the bytes of a form of {family} have changed");
+        assert_eq!(now, golden, "an encoding in {family} changed");
     }
-    assert_eq!(now.lines().count(), golden.lines().count(), "forms of {family} came or went");
+    assert_eq!(
+        now.lines().count(),
+        golden.lines().count(),
+        "samples in {family} were added or removed"
+    );
 }
 
 #[test]
-fn the_bytes_of_changes_stay() {
+fn change_encoding_is_stable() {
     check("change", samples::changes().into_iter().map(|(name, form)| (name, form.to_bytes())));
 }
 
 #[test]
-fn the_bytes_of_frames_to_an_owner_stay() {
+fn to_owner_encoding_is_stable() {
     let forms = samples::to_owner();
     check("to_owner", forms.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
 }
 
 #[test]
-fn the_bytes_of_frames_from_an_owner_stay() {
+fn from_owner_encoding_is_stable() {
     let forms = samples::from_owner();
     check("from_owner", forms.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
 }
 
 #[test]
-fn the_bytes_of_control_frames_stay() {
+fn control_frame_encoding_is_stable() {
     let requests = samples::node_requests();
     let requests = requests.into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
     check("node_request", requests);
@@ -52,7 +56,7 @@ fn the_bytes_of_control_frames_stay() {
 }
 
 #[test]
-fn the_bytes_of_attachments_stay() {
+fn attachment_encoding_is_stable() {
     let bytes = postcard::to_stdvec(&samples::full_draft().attachments).unwrap();
     check("attachments", [("image", bytes)]);
 }

@@ -1,5 +1,5 @@
-//! Two minor versions understand each other: fields and kinds of the next one are read by this one,
-//! and the other way.
+//! Compatibility between minor versions: this version reads the next version's fields and kinds,
+//! and vice versa.
 
 use std::fmt::Debug;
 
@@ -15,7 +15,7 @@ use crate::command::{Command, Delivery, MeshCommand, Query, UserCommand};
 use crate::message::{Body, Draft, Message};
 use crate::stream::{FromOwner, NodeReply, NodeRequest, ToOwner, feed_frame};
 
-/// What the next minor version writes behind the fields of this one.
+/// Trailing fields that the next minor version might append.
 fn later() -> Vec<u8> {
     postcard::to_stdvec(&("a field of 1.1", 42u64)).unwrap()
 }
@@ -31,7 +31,7 @@ pub(super) fn numbered_grows<T: Numbered + PartialEq + Debug>(forms: impl IntoIt
             let read = T::read(head, &fields).unwrap();
             let mut again = Vec::new();
             read.pack(&mut again);
-            assert!(read == form || again == fields, "with fields of a newer node: {read:?}");
+            assert!(read == form || again == fields, "with fields from a newer version: {read:?}");
         }
     }
 }
@@ -44,7 +44,7 @@ pub(super) fn record_grows<T: Record + PartialEq + Debug>(record: &T) {
     let read = T::read_fields(&fields).unwrap();
     let mut again = Vec::new();
     read.write_fields(&mut again);
-    assert!(read == *record || again == fields, "with fields of a newer node: {read:?}");
+    assert!(read == *record || again == fields, "with fields from a newer version: {read:?}");
 }
 
 fn second<N, T>(forms: Vec<(N, T)>) -> impl Iterator<Item = T> {
@@ -52,7 +52,7 @@ fn second<N, T>(forms: Vec<(N, T)>) -> impl Iterator<Item = T> {
 }
 
 #[test]
-fn every_numbered_form_is_read_with_fields_of_a_newer_node() {
+fn numbered_values_tolerate_fields_from_newer_versions() {
     numbered_grows(second(samples::to_owner()));
     numbered_grows(second(samples::from_owner()));
     numbered_grows(second(samples::node_requests()));
@@ -76,7 +76,7 @@ fn every_numbered_form_is_read_with_fields_of_a_newer_node() {
 }
 
 #[test]
-fn every_record_is_read_with_fields_of_a_newer_node() {
+fn records_tolerate_fields_from_newer_versions() {
     for (_, change) in samples::changes() {
         record_grows(&change);
     }
@@ -143,7 +143,7 @@ struct Tomorrow {
 crate::record!(Today, Tomorrow);
 
 #[test]
-fn a_record_deep_inside_another_form_grows_and_shrinks() {
+fn nested_records_tolerate_added_and_missing_fields() {
     let today = |n| Today { name: "tea".into(), n };
     let tomorrow = |n, color: Option<&str>| Tomorrow {
         name: "tea".into(),
@@ -162,24 +162,24 @@ fn a_record_deep_inside_another_form_grows_and_shrinks() {
 }
 
 #[test]
-fn a_field_that_every_version_has_may_not_be_missing() {
+fn missing_required_field_is_an_error() {
     let bytes = postcard::to_stdvec(&"tea").unwrap();
     assert!(Today::read_fields(&bytes).is_err());
     assert!(codec::read::<u64>(&[]).is_err());
 }
 
 #[test]
-fn a_field_of_a_later_version_is_its_default_in_a_numbered_form_of_an_older_one() {
+fn field_omitted_by_an_older_version_takes_its_default() {
     let conversation = samples::conversation();
     let mut fields = Vec::new();
-    // As it was before `after_epoch`.
+    // The encoding from before `after_epoch` was added.
     codec::write(&(3u64, conversation, Some(1u64), vec!["ann"]), &mut fields);
     let read = ToOwner::read(Head { kind: 3, flags: 0 }, &fields).unwrap();
     assert!(matches!(read, ToOwner::Watch { rid: 3, after_epoch: None, .. }), "{read:?}");
 }
 
 #[test]
-fn a_kind_of_a_newer_node_is_kept_byte_for_byte() {
+fn unknown_kinds_are_preserved_byte_for_byte() {
     let unknown = Unknown { flags: SKIPPABLE, ..samples::unknown() };
     assert!(unknown.is_skippable() && !samples::unknown().is_skippable());
     let frame = ToOwner::Command {
@@ -217,7 +217,7 @@ fn a_kind_of_a_newer_node_is_kept_byte_for_byte() {
 }
 
 #[test]
-fn fields_of_a_newer_edge_stay_from_the_draft_to_the_log() {
+fn unknown_draft_fields_are_preserved_in_the_log() {
     let mut fields = Vec::new();
     samples::draft().write_fields(&mut fields);
     // No attachments.
@@ -234,7 +234,7 @@ fn fields_of_a_newer_edge_stay_from_the_draft_to_the_log() {
 }
 
 #[test]
-fn a_client_is_shown_a_text_or_why_there_is_none() {
+fn clients_receive_the_text_or_a_body_kind() {
     let shown = |body| {
         let draft = Draft { body, ..samples::draft() };
         let message = Message { draft, ..samples::message() };
@@ -249,14 +249,14 @@ fn a_client_is_shown_a_text_or_why_there_is_none() {
 }
 
 #[test]
-fn a_value_that_only_a_newer_node_knows_is_kept() {
+fn unknown_setting_values_are_preserved() {
     let policy = Unknown::new(4, &[7][..]);
     let read = Setting::read(Head { kind: 4, flags: 0 }, &policy.fields).unwrap();
     assert_eq!(read, Setting::Unknown(policy));
 }
 
 #[test]
-fn an_error_code_of_a_newer_node_is_an_internal_error() {
+fn unknown_error_code_decodes_as_internal() {
     let mut fields = Vec::new();
     codec::write(&("conversation_on_fire", "it burns", None::<u64>), &mut fields);
     let refusal = crate::command::Refusal::read_fields(&fields).unwrap();
@@ -264,7 +264,7 @@ fn an_error_code_of_a_newer_node_is_an_internal_error() {
 }
 
 #[test]
-fn a_feed_of_encoded_deliveries_is_the_feed() {
+fn feed_frame_matches_the_regular_encoding() {
     let deliveries: Vec<Delivery> = (0..200).map(|_| samples::delivery()).collect();
     let encoded: Vec<Bytes> = deliveries.iter().map(Delivery::to_bytes).collect();
     assert_eq!(feed_frame(&encoded), FromOwner::Feed { deliveries }.to_bytes());
@@ -273,7 +273,7 @@ fn a_feed_of_encoded_deliveries_is_the_feed() {
 
 proptest! {
     #[test]
-    fn garbage_is_never_a_panic(
+    fn arbitrary_input_never_panics(
         kind in 0u16..170,
         bytes in proptest::collection::vec(any::<u8>(), 0..300),
     ) {
@@ -292,7 +292,7 @@ proptest! {
     }
 
     #[test]
-    fn a_cut_frame_is_never_a_panic(which in 0usize..17, cut in 0usize..400) {
+    fn truncated_frames_never_panic(which in 0usize..17, cut in 0usize..400) {
         let to = samples::to_owner()[which].1.to_bytes();
         let _ = ToOwner::from_bytes(&to[..cut.min(to.len())]);
         let from = samples::from_owner()[which].1.to_bytes();

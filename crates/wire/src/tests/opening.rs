@@ -1,4 +1,4 @@
-//! How links and streams begin: their bytes, and how they grow.
+//! Golden encodings and compatibility of stream headers and notices.
 
 use proptest::prelude::*;
 
@@ -71,13 +71,13 @@ fn notices() -> Vec<(&'static str, Notice)> {
 }
 
 #[test]
-fn the_bytes_of_headers_and_notices_stay() {
+fn header_and_notice_encoding_is_stable() {
     check("header", headers().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
     check("notice", notices().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec())));
 }
 
 #[test]
-fn headers_and_notices_are_read_with_fields_of_a_newer_node() {
+fn headers_and_notices_tolerate_fields_from_newer_versions() {
     numbered_grows(purposes().into_iter().map(|(_, form)| form));
     numbered_grows(headers().into_iter().map(|(_, form)| form));
     numbered_grows(notices().into_iter().map(|(_, form)| form));
@@ -86,7 +86,7 @@ fn headers_and_notices_are_read_with_fields_of_a_newer_node() {
 }
 
 #[test]
-fn a_report_of_too_many_links_is_malformed() {
+fn oversized_link_report_is_rejected() {
     let report = |count| Notice::Links(vec![(node("r1/edge/2"), 1); count]).to_bytes();
     assert!(Notice::from_bytes(&report(REPORTED_LINKS_MAX)).is_ok());
     let read = Notice::from_bytes(&report(REPORTED_LINKS_MAX + 1));
@@ -95,7 +95,7 @@ fn a_report_of_too_many_links_is_malformed() {
 
 proptest! {
     #[test]
-    fn torn_headers_and_notices_are_never_a_panic(
+    fn corrupt_headers_and_notices_never_panic(
         kind in 0u16..8,
         bytes in proptest::collection::vec(any::<u8>(), 0..200),
         cut in any::<prop::sample::Index>(),

@@ -1,4 +1,4 @@
-//! Frames between edges and presence hubs: their bytes, and how they grow.
+//! Golden encodings and compatibility of presence frames.
 
 use super::golden::check;
 use super::growth::numbered_grows;
@@ -38,7 +38,7 @@ fn answered() -> Vec<(&'static str, FromPresenceHub)> {
 }
 
 #[test]
-fn the_bytes_of_frames_about_presence_stay() {
+fn presence_frame_encoding_is_stable() {
     let asked = asked().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
     check("to_presence_hub", asked);
     let answered = answered().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
@@ -46,13 +46,13 @@ fn the_bytes_of_frames_about_presence_stay() {
 }
 
 #[test]
-fn frames_about_presence_grow() {
+fn presence_frames_tolerate_fields_from_newer_versions() {
     numbered_grows(asked().into_iter().map(|(_, frame)| frame));
     numbered_grows(answered().into_iter().map(|(_, frame)| frame));
 }
 
 #[test]
-fn a_change_of_presence_costs_few_bytes() {
+fn presence_updates_are_compact() {
     let users = (100_000..100_100).map(|number| (number, Presence::Online)).collect();
     let frame = FromPresenceHub::Changed { users, privacy: Vec::new() }.to_bytes();
     assert!(frame.len() <= 100 * 4 + 5, "{}", frame.len());

@@ -1,4 +1,4 @@
-//! Frames from edges to replicas: their bytes, and how they grow.
+//! Golden encodings and compatibility of replica frames.
 
 use super::golden::check;
 use super::growth::{numbered_grows, record_grows};
@@ -25,13 +25,13 @@ fn asked() -> Vec<(String, ToReplica)> {
 }
 
 #[test]
-fn the_bytes_of_frames_to_a_replica_stay() {
+fn replica_frame_encoding_is_stable() {
     let asked = asked().into_iter().map(|(name, form)| (name, form.to_bytes().to_vec()));
     check("to_replica", asked);
 }
 
 #[test]
-fn frames_to_a_replica_grow() {
+fn replica_frames_tolerate_fields_from_newer_versions() {
     numbered_grows(asked().into_iter().map(|(_, frame)| frame));
     record_grows(&as_of());
 }

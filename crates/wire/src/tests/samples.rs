@@ -1,4 +1,4 @@
-//! One value of every form.
+//! A sample value of every encoded type.
 
 use bytes::Bytes;
 
@@ -89,7 +89,7 @@ pub(super) fn reacted() -> Reacted {
     }
 }
 
-/// One body of each kind that is no text.
+/// One body of each non-text kind.
 pub(super) fn bodies() -> Vec<(&'static str, Body)> {
     let sealed = Sealed {
         key_id: "z1/7".into(),
@@ -117,7 +117,7 @@ pub(super) fn draft() -> Draft {
     }
 }
 
-/// It has every field that this version knows.
+/// A draft with every field set.
 pub(super) fn full_draft() -> Draft {
     let attachment = crate::message::Attachment {
         media_id: "med_1".into(),

@@ -1,4 +1,4 @@
-//! Calls and tables of services: their bytes, and how they grow.
+//! Golden encodings and compatibility of service calls and tables.
 
 use super::golden::check;
 use super::growth::{numbered_grows, record_grows};
@@ -11,7 +11,7 @@ use crate::stream::CallFrame;
 use crate::{ErrorCode, RegionId};
 
 #[test]
-fn the_frames_of_a_call_keep_their_bytes_and_grow() {
+fn call_frame_encoding_is_stable_and_extensible() {
     let caller = Some(Caller { actor: samples::actor(), roles: vec!["moderator".into()] });
     let head = CallHead { caller, ..CallHead::new("push", "vapid", samples::actor().tenant) };
     let frames = [
@@ -27,7 +27,7 @@ fn the_frames_of_a_call_keep_their_bytes_and_grow() {
 }
 
 #[test]
-fn the_forms_of_a_table_keep_their_bytes_and_grow() {
+fn table_encoding_is_stable_and_extensible() {
     let write = TableWrite {
         table: "t".into(),
         key: "k".into(),
@@ -56,7 +56,7 @@ fn the_forms_of_a_table_keep_their_bytes_and_grow() {
 }
 
 #[test]
-fn a_locator_gives_back_its_parts() {
+fn locator_round_trips() {
     for (name, region) in [("demo-eu", None), ("example.org/a b", Some(RegionId(2)))] {
         let tenant = crate::TenantId::new(name).unwrap();
         assert_eq!(locate(&locator(&tenant, region, "a.b")), Some((tenant.clone(), region, "a.b")));

@@ -1,11 +1,11 @@
-//! Which frame needs which feature of its reader. A new kind of frame gets its line here.
+//! The feature that each frame requires of its receiver. Add every new kind of frame here.
 
 use super::Feature;
 use crate::command::{Command, MeshCommand, Query, UserCommand};
 use crate::stream::{FromOwner, NodeRequest, ToOwner};
 
 impl UserCommand {
-    /// The feature that the owner needs for it.
+    /// Returns the feature that the owner must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
@@ -15,7 +15,7 @@ impl UserCommand {
             | Self::OpenDirect { .. }
             | Self::Send(_)
             | Self::ChangeMembers { .. } => None,
-            // An older owner refuses it, and the user is asked for again with their next session.
+            // An older owner rejects it, and registration is retried with the user's next session.
             Self::Register => None,
             Self::Amend { .. } => Some(Feature::Amendments),
             Self::ChangeSettings(_)
@@ -32,12 +32,12 @@ impl UserCommand {
 }
 
 impl MeshCommand {
-    /// The feature that the owner needs for it.
+    /// Returns the feature that the owner must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
             Self::NoteJoined { .. } | Self::NoteLeft { .. } => None,
-            // An older owner refuses it, and its inboxes are in another order.
+            // An older owner rejects it, which only affects the order of its inboxes.
             Self::NoteActive { .. } => None,
             Self::NoteBlocked { .. } | Self::NoteListed { .. } => Some(Feature::People),
             Self::Write(_) => Some(Feature::Services),
@@ -48,7 +48,7 @@ impl MeshCommand {
 }
 
 impl Command {
-    /// The feature that the owner needs for it. An unknown kind is passed on as it came.
+    /// Returns the feature that the owner must support. An unknown kind is forwarded unchanged.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
@@ -60,7 +60,7 @@ impl Command {
 }
 
 impl Query {
-    /// The feature that the owner needs for it.
+    /// Returns the feature that the owner must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
@@ -68,7 +68,7 @@ impl Query {
             | Self::Changes { .. }
             | Self::View { .. }
             | Self::Inbox { .. }
-            // An older owner refuses these, and the edge does without.
+            // An older owner rejects these, and the edge falls back.
             | Self::Recent { .. }
             | Self::ConversationCount
             | Self::Receipts { .. }
@@ -81,7 +81,7 @@ impl Query {
 }
 
 impl ToOwner {
-    /// The feature that the owner needs for it.
+    /// Returns the feature that the owner must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
@@ -97,7 +97,7 @@ impl ToOwner {
 }
 
 impl FromOwner {
-    /// The feature that the reader needs for it.
+    /// Returns the feature that the receiver must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
@@ -114,12 +114,12 @@ impl FromOwner {
 }
 
 impl NodeRequest {
-    /// The feature that the asked node needs for it.
+    /// Returns the feature that the receiver must support.
     #[must_use]
     pub fn needs(&self) -> Option<Feature> {
         match self {
             Self::Handover { .. } | Self::Unknown(_) => None,
-            // Only the edge that has made a ticket is asked about it.
+            // Only sent to the edge that issued the ticket.
             Self::EndSession { .. } => None,
         }
     }

@@ -15,7 +15,7 @@ fn code(text: &str) -> ErrorCode {
 }
 
 #[test]
-fn a_send_is_read_whole() {
+fn send_parses_all_fields() {
     let meta = r#"{"z": 1180591620717411303424, "a": [1.10], "a": 1}"#;
     let text = send(&format!(
         r#"{{"body":"hi","reply_to":1,"thread":2,"mentions":["bob"],"meta":{meta},"new_field":1}}"#,
@@ -30,14 +30,14 @@ fn a_send_is_read_whole() {
 }
 
 #[test]
-fn a_sync_says_of_each_conversation_once_what_the_client_has() {
+fn sync_accepts_one_position_per_conversation() {
     let other = CNV.replace("uha6", "uhaq");
     let sync = |after: &str, after_ver: &str| {
         let payload = format!(r#"{{"after":{{{after}}},"after_ver":{{{after_ver}}}}}"#);
         Request::parse(&format!(r#"{{"type":"sync","payload":{payload}}}"#))
     };
     let request = sync(&format!(r#""{CNV}":3"#), &format!(r#""{other}":4"#)).unwrap();
-    let RequestBody::Sync { after } = &request.body else { panic!("a sync") };
+    let RequestBody::Sync { after } = &request.body else { panic!("not a sync") };
     assert_eq!(after[&CNV.parse().unwrap()], SyncAfter::Seq(3));
     assert_eq!(after[&other.parse().unwrap()], SyncAfter::Ver(4));
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
@@ -46,11 +46,11 @@ fn a_sync_says_of_each_conversation_once_what_the_client_has() {
 }
 
 #[test]
-fn a_resume_says_what_a_sync_says_and_shows_a_ticket() {
+fn resume_carries_sync_positions_and_a_ticket() {
     let payload = format!(r#"{{"ticket":"t","after":{{}},"after_ver":{{"{CNV}":4}}}}"#);
     let text = format!(r#"{{"id":"r","type":"resume","payload":{payload}}}"#);
     let request = Request::parse(&text).unwrap();
-    let RequestBody::Resume { ticket, after } = &request.body else { panic!("a resume") };
+    let RequestBody::Resume { ticket, after } = &request.body else { panic!("not a resume") };
     assert_eq!((ticket.as_str(), after[&CNV.parse().unwrap()]), ("t", SyncAfter::Ver(4)));
     assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
     assert_eq!(code(&text.replace("ticket", "tick")), ErrorCode::BadFrame);
@@ -60,7 +60,7 @@ fn a_resume_says_what_a_sync_says_and_shows_a_ticket() {
 }
 
 #[test]
-fn changes_of_a_message_are_read_and_printed() {
+fn amendments_round_trip() {
     let frame = |kind: &str, payload: &str| {
         let text = send(payload).replace("message.send", kind);
         let request = Request::parse(&text).unwrap();
@@ -84,7 +84,7 @@ fn changes_of_a_message_are_read_and_printed() {
 }
 
 #[test]
-fn a_receipt_says_how_far_and_what() {
+fn receipt_carries_kind_and_seq() {
     let text = format!(
         r#"{{"type":"receipt.send","conversation_id":"{CNV}","payload":{{"kind":"read","seq":7}}}}"#
     );
@@ -96,7 +96,7 @@ fn a_receipt_says_how_far_and_what() {
 }
 
 #[test]
-fn a_client_says_how_it_wants_to_be_seen_and_whom_it_watches() {
+fn presence_frames_are_parsed() {
     let body = |kind: &str, payload: &str| {
         let request = Request::parse(&format!(r#"{{"type":"{kind}","payload":{payload}}}"#))?;
         assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
@@ -116,7 +116,7 @@ fn a_client_says_how_it_wants_to_be_seen_and_whom_it_watches() {
 }
 
 #[test]
-fn what_is_wrong_has_its_code_and_repeats_what_the_frame_had() {
+fn errors_have_a_code_and_echo_the_frame_ids() {
     assert_eq!(code(""), ErrorCode::BadFrame);
     assert_eq!(code("[]"), ErrorCode::BadFrame);
     assert_eq!(code(r#"{"type":7}"#), ErrorCode::BadFrame);
@@ -140,7 +140,7 @@ fn what_is_wrong_has_its_code_and_repeats_what_the_frame_had() {
 }
 
 #[test]
-fn a_refusal_says_what_is_wrong_and_does_not_repeat_all_that_was_sent() {
+fn error_messages_are_specific_and_bounded() {
     let frame = format!(r#"{{"type":"sync","payload":"{} at line 1"}}"#, "é".repeat(9_000));
     let message = Request::parse(&frame).unwrap_err().message;
     assert!(message.starts_with("payload: invalid type: string \"éé"), "{message}");
@@ -158,13 +158,13 @@ fn brackets_in_strings_do_not_nest() {
 
 proptest! {
     #[test]
-    fn garbage_is_never_a_panic(text in ".{0,200}", payload in ".{0,60}") {
+    fn arbitrary_input_never_panics(text in ".{0,200}", payload in ".{0,60}") {
         let _ = Request::parse(&text);
         let _ = Request::parse(&send(&payload));
     }
 
     #[test]
-    fn any_body_within_the_limit_survives(body in "(?s).{1,300}") {
+    fn any_body_within_the_limit_round_trips(body in "(?s).{1,300}") {
         let draft = MessageContent::text(body).into_draft(ClientMsgId::new("a").unwrap()).unwrap();
         let request = Request { id: None, body: RequestBody::Send { conversation: CNV.parse().unwrap(), draft } };
         prop_assert_eq!(Request::parse(&request.to_json()).unwrap(), request);
