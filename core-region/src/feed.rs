@@ -16,7 +16,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use wire::change::{Home, Recorded};
 use wire::command::{Delivery, View};
-use wire::signal::Signalled;
+use wire::signal::SignalDelivery;
 use wire::stream::FromOwner;
 use wire::{ConversationId, ConversationKind, RegionId};
 
@@ -161,7 +161,7 @@ impl Feed {
     }
 
     /// Passes a signal on to all that watch and have nothing to catch up with.
-    pub(crate) fn signal(&self, signalled: Signalled) {
+    pub(crate) fn signal(&self, signalled: SignalDelivery) {
         let Some(watches) = self.watches.get(&signalled.conversation) else { return };
         let encoded = FromOwner::Signal(signalled).to_bytes();
         for watch in watches.iter().filter(|watch| watch.behind.is_none()) {

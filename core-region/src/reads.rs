@@ -14,7 +14,7 @@ use conversation::log::change_bytes;
 use store::{Store, StoreError};
 use tokio::sync::Semaphore;
 use wire::change::{Change, Recorded};
-use wire::command::{Answer, Delivery, InboxLine, Refusal, View};
+use wire::command::{Answer, Delivery, InboxItem, Refusal, View};
 use wire::limits::{HISTORY_PAGE_DEFAULT, HISTORY_PAGE_MAX, MESH_FRAME_BYTES};
 use wire::{ConversationId, ErrorCode, Slot, UserId};
 
@@ -59,7 +59,7 @@ pub(crate) enum Read {
         view: Option<Box<View>>,
     },
     /// Fills heads and read cursors into the lines of an inbox.
-    Heads { user: UserId, lines: Vec<InboxLine>, next: Option<ConversationId>, head_ver: u64 },
+    Heads { user: UserId, lines: Vec<InboxItem>, next: Option<ConversationId>, head_ver: u64 },
     /// See [`wire::command::Query::Recent`].
     Recent(Box<Recent>),
     /// See [`wire::command::Query::Receipts`].

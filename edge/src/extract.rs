@@ -12,7 +12,7 @@ use http::request::Parts;
 use http::{HeaderValue, Uri};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
-use wire::client::request::{is_deeper_than, shortened};
+use wire::client::request::{is_deeper_than, truncate_middle};
 use wire::command::Actor;
 use wire::{ConversationId, ErrorCode, UserId, limits};
 
@@ -141,7 +141,7 @@ impl<T: DeserializeOwned> Parameters<T> {
         let read = Query::<T>::try_from_uri(uri);
         read.map(|Query(parameters)| parameters).map_err(|error| {
             let why = error.source().map(ToString::to_string).unwrap_or_default();
-            let why = shortened(&why);
+            let why = truncate_middle(&why);
             Refused::bad_request(format!("invalid query parameters: {why}"))
         })
     }
@@ -225,7 +225,7 @@ pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, Refused> {
         return Err(Refused::bad_request("the body must be a JSON object"));
     }
     serde_json::from_str(text).map_err(|error| {
-        let why = shortened(&error.to_string());
+        let why = truncate_middle(&error.to_string());
         Refused::bad_request(format!("invalid request body: {why}"))
     })
 }

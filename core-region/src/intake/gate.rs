@@ -64,7 +64,7 @@ pub(crate) fn check_feed(world: &World, shard: &ShardId, frame: &ToOwner) -> Res
 /// # Errors
 /// The refusal that the caller gets: that of a kind which this node does not know.
 pub(crate) fn is_known(features: &Features, frame: &ToOwner) -> Result<(), Refusal> {
-    match features.lack(frame.needs()) {
+    match features.missing(frame.needs()) {
         None => Ok(()),
         Some(feature) => {
             let message = format!("this node does not know the feature \"{feature}\"");
@@ -323,7 +323,7 @@ fn allows(allowed: bool) -> Result<(), Refusal> {
 
 #[cfg(test)]
 mod tests {
-    use wire::change::Since;
+    use wire::change::StreamPosition;
     use wire::command::Draft;
     use wire::version::Feature;
     use wire::{ClientMsgId, Durability, RegionId, TenantId, UserId, ZoneId};
@@ -509,7 +509,7 @@ mod tests {
     fn a_node_that_withholds_moves_knows_no_order_to_move() {
         let ours = group(shard(1));
         let order = command("closed", ours, MeshCommand::Move { to: shard(1) });
-        let older = Features::all_but(&[Feature::Moves]);
+        let older = Features::all_except(&[Feature::Moves]);
         let code = |features: &Features, frame: &ToOwner| {
             is_known(features, frame).err().map(|refusal| refusal.code)
         };
@@ -585,10 +585,10 @@ mod tests {
             UserCommand::Block { user: bob.clone(), active: true, since }.into()
         };
         let note = || -> Command {
-            let (display_name, since) = ("Ann".into(), Since::default());
+            let (display_name, since) = ("Ann".into(), StreamPosition::default());
             MeshCommand::NoteListed { letter: 'a', display_name, since }.into()
         };
-        let since = Some(Since::default());
+        let since = Some(StreamPosition::default());
         assert_eq!(code("r1/edge/1", own, block(None)), None);
         assert_eq!(code("r1/edge/1", direct, block(since)), None);
         assert_eq!(code("r1/edge/1", own, block(since)), Some(ErrorCode::BadRequest));

@@ -250,7 +250,7 @@ fn moved(
     let frame = match (sender.lacks(moved.needs()), rid) {
         (None, _) => moved,
         (Some(feature), Some(rid)) => {
-            FromOwner::Reply { rid, result: Err(version::lacking(feature)) }
+            FromOwner::Reply { rid, result: Err(version::missing_feature(feature)) }
         }
         (Some(_), None) => FromOwner::Lagged { conversation },
     };

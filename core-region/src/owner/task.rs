@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use wire::ConversationId;
 use wire::change::{Event, Recorded};
 use wire::command::{Actor, Command, MeshCommand};
-use wire::signal::{Signal, Signalled};
+use wire::signal::{Signal, SignalDelivery};
 
 use super::backlog::Backlog;
 use super::cache::ConversationCache;
@@ -308,7 +308,7 @@ impl OwnerTask {
             && known.shares_signals()
             && known.served_from(self.dispatch.decider.shard).is_ok();
         if may {
-            self.dispatch.feed.signal(Signalled { conversation, user: actor.user, signal });
+            self.dispatch.feed.signal(SignalDelivery { conversation, user: actor.user, signal });
         }
     }
 

@@ -6,7 +6,7 @@ use conversation::inbox::search::{Last, Search};
 use shard_client::Request;
 use store::{Heads, StoreError, Unread};
 use wire::change::Activity;
-use wire::command::{Actor, Answer, InboxLine, MeshCommand};
+use wire::command::{Actor, Answer, InboxItem, MeshCommand};
 use wire::limits::ACTIVITIES_PER_NOTE;
 use wire::{ConversationId, UserId};
 
@@ -102,8 +102,8 @@ impl Pages {
     pub(super) async fn with_heads(
         &self,
         user: &UserId,
-        mut lines: Vec<InboxLine>,
-    ) -> Result<Vec<InboxLine>, StoreError> {
+        mut lines: Vec<InboxItem>,
+    ) -> Result<Vec<InboxItem>, StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
         let heads = retry_within(READ_TIMEOUT, || self.store.heads(&ids)).await?;
         for (line, heads) in lines.iter_mut().zip(heads) {
@@ -118,7 +118,7 @@ impl Pages {
     }
 
     /// What is read, and what the lines show beside their numbers.
-    async fn fill_cursors(&self, user: &UserId, lines: &mut [InboxLine]) -> Result<(), StoreError> {
+    async fn fill_cursors(&self, user: &UserId, lines: &mut [InboxItem]) -> Result<(), StoreError> {
         let ids: Vec<ConversationId> = lines.iter().map(|line| line.conversation).collect();
         let read = retry_within(READ_TIMEOUT, || self.store.read_cursors(user, &ids)).await?;
         for (line, read_seq) in lines.iter_mut().zip(read) {
@@ -132,7 +132,7 @@ impl Pages {
         let unread: Vec<Unread> = unread.collect();
         let glimpses = retry_within(READ_TIMEOUT, || self.store.glimpses(user, &unread)).await?;
         for (line, glimpse) in lines.iter_mut().zip(glimpses) {
-            line.glimpse = glimpse;
+            line.preview = glimpse;
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use std::collections::VecDeque;
 
 use store::StoreError;
-use wire::command::{Answer, MessageNotes};
+use wire::command::{Answer, MessageAnnotations};
 use wire::limits::HISTORY_PAGE_MAX;
 use wire::{ConversationId, UserId};
 
@@ -68,7 +68,7 @@ impl Pages {
         let page = Page { from: 0, to: 0, has_more, forwards: after.is_some() };
         let cut = page.cut(&mut messages);
         let notes = self.notes_at(thread, &seqs).await?;
-        let shown = |notes: &MessageNotes| {
+        let shown = |notes: &MessageAnnotations| {
             let mut messages = messages.iter().filter_map(|change| change.event.message());
             messages.any(|message| message.seq == notes.seq && !message.is_deleted())
         };
@@ -128,7 +128,7 @@ impl Pages {
         &self,
         ThreadPage { conversation, reader, .. }: &ThreadPage,
         seqs: &[u64],
-    ) -> Result<Vec<MessageNotes>, StoreError> {
+    ) -> Result<Vec<MessageAnnotations>, StoreError> {
         let mut notes = Vec::new();
         let near = |first: &u64, next: &u64| next - first < u64::from(HISTORY_PAGE_MAX);
         let mut rest = seqs;

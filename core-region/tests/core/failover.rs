@@ -536,7 +536,7 @@ async fn rows_of_what_was_lost_are_not_believed() {
             recovered: false,
             reply_no: None,
             revision: None,
-            later: Default::default(),
+            unknown: Default::default(),
         })
     };
     let added = vec![(user("eve"), Role::Member)];

@@ -261,7 +261,7 @@ impl Harness {
 
     /// An edge of a program that knows no moves.
     pub(crate) fn older_edge(&mut self, node: &NodeId) -> Edge {
-        self.edge_with(node, Features::all_but(&[Feature::Moves]))
+        self.edge_with(node, Features::all_except(&[Feature::Moves]))
     }
 
     /// An edge that can do this.

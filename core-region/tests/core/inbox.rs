@@ -11,7 +11,7 @@ use hearth_core_region::Limits;
 use store::Store;
 use tokio::time::Instant;
 use wire::change::{Active, Change, Created, Event, Joined, Message, Recorded, Role};
-use wire::command::{Actor, Answer, Draft, InboxLine, InboxPlace, Query};
+use wire::command::{Actor, Answer, Draft, InboxCursor, InboxItem, Query};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, Slot};
 
 use super::edge::{Edge, actor};
@@ -19,9 +19,9 @@ use super::harness::{DEADLINE, Harness, ONE, node};
 use super::notes::until_in;
 use super::store_shim::StoreShim;
 
-type Page = (Vec<InboxLine>, Option<InboxPlace>);
+type Page = (Vec<InboxItem>, Option<InboxCursor>);
 
-async fn recent(edge: &Edge, who: &Actor, after: Option<InboxPlace>, limit: u16) -> Page {
+async fn recent(edge: &Edge, who: &Actor, after: Option<InboxCursor>, limit: u16) -> Page {
     let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
     match edge.query(who, stream, Query::Recent { after, limit }).await.unwrap() {
         Answer::Recent { lines, next } => (lines, next),
@@ -29,7 +29,7 @@ async fn recent(edge: &Edge, who: &Actor, after: Option<InboxPlace>, limit: u16)
     }
 }
 
-fn ids(lines: &[InboxLine]) -> Vec<ConversationId> {
+fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
     lines.iter().map(|line| line.conversation).collect()
 }
 
@@ -158,7 +158,7 @@ async fn populate(store: &Arc<dyn Store>, edge: &Edge, who: &Actor, groups: &[Co
             recovered: false,
             reply_no: None,
             revision: None,
-            later: Default::default(),
+            unknown: Default::default(),
         };
         let change = |ver, event| Change { conversation, ver, epoch: Epoch(0), ts_ms, event };
         changes.extend([change(1, created(Some("g"))), change(2, Event::Message(message))]);

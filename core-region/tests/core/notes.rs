@@ -1,12 +1,12 @@
 //! The durable consumer that tells users' own streams where they are members.
 
-use wire::command::{Answer, InboxLine, Query, UserCommand};
+use wire::command::{Answer, InboxItem, Query, UserCommand};
 use wire::{ConversationId, Durability};
 
 use super::edge::{Edge, actor, user};
 use super::harness::{Harness, ONE, THREE, node};
 
-async fn inbox(edge: &Edge, tenant: &str, name: &str, limit: u16) -> Vec<InboxLine> {
+async fn inbox(edge: &Edge, tenant: &str, name: &str, limit: u16) -> Vec<InboxItem> {
     let who = actor(tenant, name);
     let stream = edge.world.user_stream_id(&who.tenant, &who.user).unwrap();
     match edge.query(&who, stream, Query::Inbox { after: None, limit }).await.unwrap() {

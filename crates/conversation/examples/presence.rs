@@ -287,7 +287,7 @@ impl Mesh {
 
     fn asked(&mut self, hub: usize, from: StreamId, frame: ToPresenceHub) {
         match frame {
-            ToPresenceHub::Tell { users, .. } => {
+            ToPresenceHub::Update { users, .. } => {
                 users.into_iter().for_each(|(user, how)| self.hubs[hub].tell(from, user, how));
             }
             ToPresenceHub::Watch { users } => {

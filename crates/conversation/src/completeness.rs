@@ -97,7 +97,7 @@ impl Revisions {
 #[cfg(test)]
 mod tests {
     use wire::change::{Change, Event, Message, Revised};
-    use wire::codec::Later;
+    use wire::codec::UnknownFields;
     use wire::message::{Draft, Revision};
     use wire::{
         ClientMsgId, ConversationId, ConversationKind, Durability, Position, RegionId, ShardId,
@@ -122,7 +122,7 @@ mod tests {
             recovered: false,
             reply_no: None,
             revision,
-            later: Later::default(),
+            unknown: UnknownFields::default(),
         }
     }
 

@@ -41,7 +41,7 @@ impl Seen {
 /// only themself. It covers the kind of the body: take it before a body is sealed.
 #[must_use]
 pub fn fingerprint(draft: &Draft) -> u64 {
-    let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, attachments, later } =
+    let Draft { client_msg_id: _, body, reply_to, thread, mentions, meta, attachments, unknown } =
         draft;
     // Each part is hashed on top of the parts before it, so that no two lists of parts share an
     // input.
@@ -56,8 +56,8 @@ pub fn fingerprint(draft: &Draft) -> u64 {
     for attachment in attachments {
         hash = on(hash.rotate_left(1), attachment.media_id.as_bytes());
     }
-    if !later.bytes().is_empty() {
-        hash = on(!hash, later.bytes());
+    if !unknown.bytes().is_empty() {
+        hash = on(!hash, unknown.bytes());
     }
     mentions.iter().fold(hash, |hash, user| on(hash, user.as_str().as_bytes()))
 }

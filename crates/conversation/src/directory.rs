@@ -1,36 +1,36 @@
 //! The people of a tenant whose names or ids begin with one letter, and by what they are found.
 //!
 //! Each letter has a conversation of its own, in which nobody is. Users' own streams tell it what
-//! their users are called. Notes are ordered by [`Since`], as those of [blocks](crate::people) are.
+//! their users are called. Notes are ordered by [`StreamPosition`], as those of [blocks](crate::people) are.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
 
 use smol_str::SmolStr;
 use wire::UserId;
-use wire::change::{Listed, Since};
-use wire::person::folded;
+use wire::change::{Listed, StreamPosition};
+use wire::person::fold_case;
 
 /// See the module.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct PeopleIndex {
     /// What each is called, and since when. One who is not found here any more stays, so that an older
     /// note changes nothing.
-    people: BTreeMap<UserId, (SmolStr, Since)>,
+    people: BTreeMap<UserId, (SmolStr, StreamPosition)>,
     /// By the folded names and ids that begin with the letter.
     found_by: BTreeMap<SmolStr, BTreeSet<UserId>>,
 }
 
 /// What a user is found by under a letter.
 fn terms(letter: char, user: &UserId, name: &str) -> impl Iterator<Item = SmolStr> {
-    let all = [folded(user.as_str()), folded(name)];
+    let all = [fold_case(user.as_str()), fold_case(name)];
     all.into_iter().filter(move |term| term.starts_with(letter))
 }
 
 /// The letters under which a user with these names is listed, each once.
 #[must_use]
 pub fn letters<'a>(names: impl IntoIterator<Item = &'a str>) -> BTreeSet<char> {
-    names.into_iter().filter_map(|name| folded(name).chars().next()).collect()
+    names.into_iter().filter_map(|name| fold_case(name).chars().next()).collect()
 }
 
 impl PeopleIndex {
@@ -57,7 +57,7 @@ impl PeopleIndex {
         }
     }
 
-    pub(crate) fn since(&self, user: &UserId) -> Option<Since> {
+    pub(crate) fn since(&self, user: &UserId) -> Option<StreamPosition> {
         self.people.get(user).map(|(_, since)| *since)
     }
 
@@ -96,7 +96,7 @@ mod tests {
     }
 
     fn listed(id: &str, name: &str, ver: u64) -> Listed {
-        let since = Since { epoch: Epoch(1), ver };
+        let since = StreamPosition { epoch: Epoch(1), ver };
         Listed { letter: 'a', user: user(id), display_name: name.into(), since }
     }
 
@@ -107,7 +107,7 @@ mod tests {
         {
             directory.list(&listed(id, name, 1));
         }
-        let find = |begins: &str, limit| directory.find(&folded(begins), limit);
+        let find = |begins: &str, limit| directory.find(&fold_case(begins), limit);
         assert_eq!(find("An", 9), ["ann", "u1", "anton"].map(user), "each once");
         assert_eq!(find("ann s", 9), [user("u1")]);
         assert_eq!(find("a", 2).len(), 2);

@@ -12,7 +12,7 @@ use std::ops::Bound;
 
 use smol_str::SmolStr;
 use wire::ConversationId;
-use wire::change::{Activity, Configured, Joined, Left, Since};
+use wire::change::{Activity, Configured, Joined, Left, StreamPosition};
 use wire::person::ConversationSettings;
 
 use crate::projection::{ActivityRow, ConfiguredRow, InboxRow};
@@ -102,7 +102,7 @@ pub struct Inbox {
     /// Those that the user is in, each under the latest time at which it may have been active.
     by_latest: BTreeSet<Key>,
     /// What the user has ever wanted of some of them.
-    configured: BTreeMap<ConversationId, (ConversationSettings, Since)>,
+    configured: BTreeMap<ConversationId, (ConversationSettings, StreamPosition)>,
 }
 
 /// The order of an inbox, from its end.
@@ -172,7 +172,7 @@ impl Inbox {
     }
 
     /// Where the user has last said so.
-    pub(crate) fn configured_since(&self, id: &ConversationId) -> Option<Since> {
+    pub(crate) fn configured_since(&self, id: &ConversationId) -> Option<StreamPosition> {
         self.configured.get(id).map(|(_, since)| *since)
     }
 

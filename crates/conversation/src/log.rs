@@ -114,7 +114,7 @@ impl LogFrame {
         let mut fields = Reader::new(rest);
         let (epoch, slot, ts_ms, changes): Fields<'_> =
             fields.fields().map_err(|_| LogFrameError::Malformed)?;
-        let receipts = fields.later().map_err(|_| LogFrameError::Malformed)?;
+        let receipts = fields.optional().map_err(|_| LogFrameError::Malformed)?;
         let changes =
             changes.into_iter().map(|change| Recorded::from_bytes(bytes.slice_ref(change)));
         let changes = changes.collect::<Result<_, _>>().map_err(|_| LogFrameError::Malformed)?;

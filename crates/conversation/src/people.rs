@@ -3,13 +3,13 @@
 //!
 //! Whom a user blocks stands in their own stream. The direct conversation of the two is told, even
 //! before it is opened, and its owner refuses what the blocked user sends: so a takeover or a move
-//! changes nothing. Notes are ordered by [`Since`], so a late one changes nothing.
+//! changes nothing. Notes are ordered by [`StreamPosition`], so a late one changes nothing.
 
 use std::collections::BTreeMap;
 
 use wire::UserId;
-use wire::change::{Blocked, ProfileChanged, Since};
-use wire::command::{PersonView, Private};
+use wire::change::{Blocked, ProfileChanged, StreamPosition};
+use wire::command::{PersonView, PrivateData};
 use wire::person::{Profile, UserSettings};
 use wire::presence::{Presence, Privacy};
 use xxhash_rust::xxh3::xxh3_64;
@@ -19,7 +19,7 @@ use xxhash_rust::xxh3::xxh3_64;
 pub struct Person {
     profile: Profile,
     settings: UserSettings,
-    since: Since,
+    since: StreamPosition,
     /// By who is blocked.
     blocks: BTreeMap<UserId, Block>,
 }
@@ -28,13 +28,13 @@ pub struct Person {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Block {
     pub(crate) active: bool,
-    pub(crate) since: Since,
+    pub(crate) since: StreamPosition,
 }
 
 /// What the edges tell each other of these settings and blocks. Users are hashed, so that even long
 /// lists are small.
 #[must_use]
-pub fn privacy(of: &Private) -> Privacy {
+pub fn privacy(of: &PrivateData) -> Privacy {
     let mut blocked: Vec<u64> = of.blocked.iter().map(hash).collect();
     blocked.sort_unstable();
     Privacy { since: of.since, hides_last_seen: !of.settings.show_last_seen, blocked }
@@ -65,7 +65,7 @@ pub fn shown(
 impl Person {
     /// As it was projected: the profile, and who is blocked or was.
     pub(crate) fn load(
-        profile: Option<(Profile, UserSettings, Since)>,
+        profile: Option<(Profile, UserSettings, StreamPosition)>,
         blocks: impl Iterator<Item = (UserId, Block)>,
     ) -> Self {
         let (profile, settings, since) = profile.unwrap_or_default();
@@ -93,7 +93,7 @@ impl Person {
     }
 
     /// Where the profile was changed last.
-    pub(crate) fn since(&self) -> Since {
+    pub(crate) fn since(&self) -> StreamPosition {
         self.since
     }
 
@@ -115,10 +115,14 @@ impl Person {
     #[must_use]
     pub fn view(&self, is_own: bool) -> PersonView {
         let blocked = || self.blocks.iter().filter(|(_, block)| block.active);
-        let private = || Private {
+        let private = || PrivateData {
             settings: self.settings.clone(),
             blocked: blocked().map(|(user, _)| user.clone()).collect(),
-            since: self.blocks.values().map(|block| block.since).fold(self.since, Since::max),
+            since: self
+                .blocks
+                .values()
+                .map(|block| block.since)
+                .fold(self.since, StreamPosition::max),
         };
         PersonView { profile: self.profile.clone(), private: is_own.then(private) }
     }
@@ -134,7 +138,7 @@ mod tests {
         let (ann, bob, cem) = (user("ann"), user("bob"), user("cem"));
         let settings = UserSettings { show_last_seen: false, ..UserSettings::default() };
         let blocked = vec![bob.clone(), user("dan")];
-        let of_ann = privacy(&Private { settings, blocked, since: Since::default() });
+        let of_ann = privacy(&PrivateData { settings, blocked, since: StreamPosition::default() });
         let open = Privacy::default();
         let gone = Presence::Offline { last_seen_ms: 7 };
         let ann_to = |viewer, presence| shown(presence, (&ann, &of_ann), (viewer, &open));

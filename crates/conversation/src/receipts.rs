@@ -15,7 +15,7 @@ use std::collections::BTreeMap;
 
 use wire::limits::GROUP_MEMBERS;
 use wire::receipt::{MemberReceipts, Receipt};
-use wire::signal::Signalled;
+use wire::signal::SignalDelivery;
 use wire::{DeviceId, UserId};
 use xxhash_rust::xxh3::xxh3_64;
 
@@ -61,7 +61,7 @@ pub struct News {
     /// To be committed.
     pub receipts: Vec<Receipt>,
     /// To be told to those who watch, unless they know.
-    pub signalled: Option<Signalled>,
+    pub signalled: Option<SignalDelivery>,
     /// How many users are told at most.
     pub audience: usize,
 }

@@ -28,7 +28,7 @@ use std::sync::Arc;
 
 use smol_str::SmolStr;
 use wire::change::{
-    Change, Created, Event, Home, Invite, MembersChanged, Message, Recorded, Role, Since,
+    Change, Created, Event, Home, Invite, MembersChanged, Message, Recorded, Role, StreamPosition,
 };
 use wire::command::{Ack, Refusal};
 use wire::{
@@ -139,7 +139,7 @@ pub enum Outcome {
     /// To a change of the profile.
     Person,
     /// To a block, or its end.
-    Blocked(Option<Since>),
+    Blocked(Option<StreamPosition>),
     /// To what a user wants of a conversation.
     Configured(ConversationId),
     /// To a move.

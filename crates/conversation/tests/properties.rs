@@ -66,7 +66,7 @@ fn draft() -> impl Strategy<Value = Draft> {
         mentions,
         meta,
         attachments: Vec::new(),
-        later: Default::default(),
+        unknown: Default::default(),
     })
 }
 
@@ -304,7 +304,7 @@ fn message(epoch: u64, slot: u64, ts_ms: u64, seq: u64, body: &str) -> LogFrame 
         recovered: false,
         reply_no: None,
         revision: None,
-        later: Default::default(),
+        unknown: Default::default(),
     });
     let conversation = conversation(ConversationKind::Group);
     let change = Change { conversation, ver: seq + 1, epoch: Epoch(epoch), ts_ms, event };

@@ -226,7 +226,7 @@ impl Sender {
     /// A peer that has not told its features is asked, and refuses by itself.
     #[must_use]
     pub fn lacks(&self, needs: Option<Feature>) -> Option<Feature> {
-        self.shared_features.as_ref()?.lack(needs)
+        self.shared_features.as_ref()?.missing(needs)
     }
 
     /// Takes one frame; it travels with the next [`Sender::flush`], or now when [`FEED_BYTES_MAX`]

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use wire::NodeId;
-use wire::stream::{Purpose, WorldClaim};
+use wire::stream::{Purpose, WorldDigests};
 use wire::version::Features;
 
 use crate::admission::Admission;
@@ -46,7 +46,7 @@ pub(crate) struct NodeContext {
     /// Whom it takes.
     pub(crate) admission: RwLock<Arc<Admission>>,
     /// What its world is.
-    pub(crate) world: watch::Sender<WorldClaim>,
+    pub(crate) world: watch::Sender<WorldDigests>,
     /// Held against those of the others.
     pub(crate) wall_clock: WallClock,
     /// What others say that it is.

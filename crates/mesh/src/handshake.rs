@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 
 use quinn::{Connection, VarInt};
 use wire::codec::CodecError;
-use wire::stream::{HEADER_BYTES_MAX, Hello, Notice, StreamHeader, WorldClaim};
+use wire::stream::{HEADER_BYTES_MAX, Hello, Notice, StreamHeader, WorldDigests};
 use wire::{NodeId, ZoneId};
 
 use crate::channel::Channel;
@@ -47,7 +47,7 @@ pub(crate) struct OtherWorld {
 
 /// Whether two nodes agree on what must never differ. A zone that only one of them knows is no
 /// difference: worlds change node by node.
-pub(crate) fn fits(ours: &WorldClaim, theirs: &WorldClaim) -> Result<(), OtherWorld> {
+pub(crate) fn fits(ours: &WorldDigests, theirs: &WorldDigests) -> Result<(), OtherWorld> {
     let differs = |(zone, founding): &&(ZoneId, u64)| {
         theirs.founding.iter().any(|(other, value)| other == zone && value != founding)
     };

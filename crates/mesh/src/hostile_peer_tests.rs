@@ -8,7 +8,7 @@ use quinn::{ClientConfig, Connection, ConnectionError, Endpoint, ReadError, Toki
 use tokio::time::timeout;
 use wire::NodeId;
 use wire::codec::Unknown;
-use wire::stream::{Hello, Notice, Purpose, StreamHeader, WorldClaim};
+use wire::stream::{Hello, Notice, Purpose, StreamHeader, WorldDigests};
 use wire::version::Features;
 
 use crate::ca::MeshCa;
@@ -80,7 +80,7 @@ impl Rogue {
             addr: self.endpoint.local_addr().unwrap(),
             connection: 1,
             lost: None,
-            world: WorldClaim::default(),
+            world: WorldDigests::default(),
         }
     }
 

@@ -12,7 +12,7 @@ use foca::State;
 use quinn::{ClientConfig, ConnectionError, Endpoint, VarInt};
 use tasks::clock;
 use tokio::time::timeout;
-use wire::stream::WorldClaim;
+use wire::stream::WorldDigests;
 use wire::{NodeId, ZoneId};
 
 use crate::admission::Admission;
@@ -95,10 +95,10 @@ async fn a_link_that_the_authorities_prove_no_more_is_closed() {
 async fn a_node_of_another_world_or_of_another_time_is_refused_in_words() {
     let ca = MeshCa::create().unwrap();
     let mut options = options(&ca, "r1/core/1");
-    options.world = WorldClaim { digest: 1, founding: vec![(ZoneId(1), 7), (ZoneId(2), 8)] };
+    options.world = WorldDigests { digest: 1, founding: vec![(ZoneId(1), 7), (ZoneId(2), 8)] };
     let mesh = Mesh::start(options).unwrap();
     let rogue = Rogue::connect(&ca, "r2/core/7", &mesh).await.unwrap();
-    let world = WorldClaim { digest: 1, founding: vec![(ZoneId(2), 9)] };
+    let world = WorldDigests { digest: 1, founding: vec![(ZoneId(2), 9)] };
     let hello = wire::stream::Hello { world, ..rogue.hello(&node("r2/core/7")) };
     let _control = rogue.say(hello).await;
     let (code, why) = refused(&rogue).await;

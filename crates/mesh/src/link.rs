@@ -8,7 +8,7 @@ use quinn::Connection;
 use tasks::clock;
 use tokio::sync::Notify;
 use wire::NodeId;
-use wire::stream::{Hello, WorldClaim};
+use wire::stream::{Hello, WorldDigests};
 use wire::version::Features;
 
 use crate::codes;
@@ -31,7 +31,7 @@ pub(crate) struct Link {
     /// Of the peer.
     pub(crate) features: Features,
     /// Of the peer, as it said last.
-    world: Mutex<WorldClaim>,
+    world: Mutex<WorldDigests>,
     /// The peer's wall clock minus ours, milliseconds; none while it has not said.
     clock_difference: Mutex<Option<i64>>,
     healthy: AtomicBool,
@@ -65,12 +65,12 @@ impl Link {
     }
 
     /// The peer's world.
-    pub(crate) fn world(&self) -> WorldClaim {
+    pub(crate) fn world(&self) -> WorldDigests {
         self.world.lock().unwrap_or_else(PoisonError::into_inner).clone()
     }
 
     /// The peer has another one now.
-    pub(crate) fn set_world(&self, world: WorldClaim) {
+    pub(crate) fn set_world(&self, world: WorldDigests) {
         *self.world.lock().unwrap_or_else(PoisonError::into_inner) = world;
     }
 

@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::time::{Instant, timeout_at};
 use tokio_util::task::TaskTracker;
 use wire::NodeId;
-use wire::stream::{Purpose, WorldClaim};
+use wire::stream::{Purpose, WorldDigests};
 use wire::version::{Feature, Features};
 
 use crate::admission::Admission;
@@ -246,13 +246,13 @@ impl Mesh {
     }
 
     /// Tells the peers that this node has another world now.
-    pub fn set_world(&self, world: WorldClaim) {
+    pub fn set_world(&self, world: WorldDigests) {
         self.ctx().world.send_if_modified(|now| std::mem::replace(now, world.clone()) != world);
     }
 
     /// What this node says of its world.
     #[must_use]
-    pub fn world(&self) -> WorldClaim {
+    pub fn world(&self) -> WorldDigests {
         self.ctx().world.borrow().clone()
     }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use net::Net;
 use tasks::clock;
 use wire::NodeId;
-use wire::stream::WorldClaim;
+use wire::stream::WorldDigests;
 use wire::version::Features;
 
 use crate::admission::Admission;
@@ -42,7 +42,7 @@ pub struct MeshOptions {
     /// Whom it takes. Whoever has a certificate unless the operator names the nodes.
     pub admission: Admission,
     /// What it says of its world; nodes with other founding values get no link.
-    pub world: WorldClaim,
+    pub world: WorldDigests,
     /// What it can do: all that its program knows, or less while there are nodes of an older one.
     pub features: Features,
 }
@@ -65,7 +65,7 @@ impl MeshOptions {
             seed: u64::try_from(now.as_nanos() & u128::from(u64::MAX)).unwrap_or_default(),
             timings: Timings::default(),
             admission: Admission::default(),
-            world: WorldClaim::default(),
+            world: WorldDigests::default(),
             features: Features::all(),
         }
     }

@@ -265,7 +265,7 @@ impl Process {
         let bind = site.mesh_bind(&shared.role.common().mesh);
         let mut mesh =
             MeshOptions::new(site.node.clone(), site.identity()?, bind, Arc::clone(&net));
-        mesh.features = Features::all_but(&shared.role.common().mesh.withhold_features);
+        mesh.features = Features::all_except(&shared.role.common().mesh.withhold_features);
         mesh.admission = site.admission(&shared.addresses.borrow())?;
         mesh.world = site.world.claim();
         mesh.advertise = Some(peers::own(&*net, &site.own.mesh, bind).await?);

@@ -304,7 +304,7 @@ impl Driver {
             for (respond, feature) in
                 self.open.refused(FRAMES_PER_FLUSH, |needs| sender.lacks(needs))
             {
-                respond(Response::Answered(Err(version::lacking(feature))));
+                respond(Response::Answered(Err(version::missing_feature(feature))));
             }
             for frame in self.open.unsent(FRAMES_PER_FLUSH) {
                 if sender.feed(frame).await.is_err() {

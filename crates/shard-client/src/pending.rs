@@ -367,14 +367,14 @@ mod tests {
         let mut pending = with(3);
         pending.entries[1].needs = Some(Feature::Moves);
         let older = Features::default();
-        let refused = pending.refused(9, |needs| older.lack(needs));
+        let refused = pending.refused(9, |needs| older.missing(needs));
         assert_eq!(
             refused.iter().map(|(_, feature)| *feature).collect::<Vec<_>>(),
             [Feature::Moves]
         );
         assert_eq!(pending.unsent(9).len(), 2);
         assert!(pending.answered(2).is_none() && pending.answered(4).is_some());
-        assert!(pending.refused(9, |needs| Features::all().lack(needs)).is_empty());
+        assert!(pending.refused(9, |needs| Features::all().missing(needs)).is_empty());
     }
 
     #[test]

@@ -17,7 +17,7 @@ use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, 
 use conversation::shard::{Beat, Cas, CoreLease, FenceMode, Lease, Nonce};
 use futures_util::future::BoxFuture;
 use wire::change::Recorded;
-use wire::command::{Glimpse, MessageNotes};
+use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{
     ClientMsgId, ConversationId, Epoch, NodeId, Position, RegionId, ShardId, Slot, UserId, ZoneId,
@@ -148,7 +148,7 @@ layer! {
             from_seq: u64,
             to_seq: u64,
             reader: ref & UserId
-        ) -> Vec<MessageNotes>;
+        ) -> Vec<MessageAnnotations>;
         fn change_entries(id: ConversationId, after_ver: u64, limit: usize) -> Vec<ChangeEntry>;
         fn placed_changes(
             id: ConversationId,
@@ -170,7 +170,7 @@ layer! {
         fn conversations(shard: ShardId, after: Option<ConversationId>) -> ScanPage;
         fn reads(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
         fn delivered(id: ConversationId, user: Option<UserId>) -> Vec<Receipt>;
-        fn glimpses(user: ref & UserId, of: ref & [Unread]) -> Vec<Glimpse>;
+        fn glimpses(user: ref & UserId, of: ref & [Unread]) -> Vec<InboxPreview>;
         fn read_cursors(user: ref & UserId, ids: ref & [ConversationId]) -> Vec<u64>;
     }
 }

@@ -21,7 +21,7 @@ use conversation::projection::{
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
 use futures_util::stream::{self, StreamExt, TryStreamExt};
 use wire::change::Recorded;
-use wire::command::{Glimpse, MessageNotes};
+use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, ConversationKind, Position, RegionId, ShardId, UserId};
 
@@ -310,7 +310,7 @@ impl<S: Rows> Projections for S {
         from_seq: u64,
         to_seq: u64,
         reader: &UserId,
-    ) -> Result<Vec<MessageNotes>, StoreError> {
+    ) -> Result<Vec<MessageAnnotations>, StoreError> {
         notes::of_page(self, id, (from_seq, to_seq), reader).await
     }
 
@@ -390,7 +390,11 @@ impl<S: Rows> Projections for S {
         receipts::delivered(self, id, user).await
     }
 
-    async fn glimpses(&self, user: &UserId, of: &[Unread]) -> Result<Vec<Glimpse>, StoreError> {
+    async fn glimpses(
+        &self,
+        user: &UserId,
+        of: &[Unread],
+    ) -> Result<Vec<InboxPreview>, StoreError> {
         let reads: Vec<_> = of.iter().map(|&unread| inbox::glimpse(self, user, unread)).collect();
         stream::iter(reads).buffered(READS_AT_ONCE).try_collect().await
     }

@@ -26,7 +26,7 @@ pub use crate::message::Message;
 pub use invite::{Invite, InvitesChanged};
 pub use lifecycle::Created;
 pub use membership::{MembersChanged, Role};
-pub use person::{Blocked, Configured, Listed, ProfileChanged, Since};
+pub use person::{Blocked, Configured, Listed, ProfileChanged, StreamPosition};
 pub use recorded::Recorded;
 pub use relocation::{Home, MovedIn, MovedOut, Tenure};
 pub use revision::{Pinned, Reacted, Revised};

@@ -8,10 +8,10 @@
 //!   and its fields.
 //! - Fields are encoded in order with postcard, and new fields are only ever appended. A reader
 //!   skips trailing fields that it does not recognize. A field that the writer omitted takes its
-//!   default: mark it `#[serde(default)]` in a record, or read it with [`Reader::later`] in a
+//!   default: mark it `#[serde(default)]` in a record, or read it with [`Reader::optional`] in a
 //!   numbered value.
 //!
-//! Messages and drafts keep unrecognized fields when they are re-encoded ([`Later`]). Changes are
+//! Messages and drafts keep unrecognized fields when they are re-encoded ([`UnknownFields`]). Changes are
 //! never re-encoded; their original bytes are forwarded ([`Recorded`](crate::change::Recorded)).
 //!
 //! Frames between nodes carry no length because the mesh delimits them.
@@ -149,7 +149,7 @@ impl<'a> Reader<'a> {
     ///
     /// # Errors
     /// Fails if the field is present but malformed.
-    pub fn later<T: Deserialize<'a> + Default>(&mut self) -> Result<T, CodecError> {
+    pub fn optional<T: Deserialize<'a> + Default>(&mut self) -> Result<T, CodecError> {
         if self.rest.is_empty() { Ok(T::default()) } else { self.fields() }
     }
 }
@@ -189,9 +189,9 @@ pub trait Record: Sized {
 /// The trailing fields of a record that this version does not recognize. To preserve them when the
 /// record is re-encoded, make this its last field and mark it `#[serde(default)]`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Later(Bytes);
+pub struct UnknownFields(Bytes);
 
-impl Later {
+impl UnknownFields {
     /// Returns the original bytes.
     #[must_use]
     pub fn bytes(&self) -> &[u8] {
@@ -199,7 +199,7 @@ impl Later {
     }
 }
 
-impl Serialize for Later {
+impl Serialize for UnknownFields {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let mut bytes = to.serialize_tuple(self.0.len())?;
         self.0.iter().try_for_each(|byte| bytes.serialize_element(byte))?;
@@ -207,23 +207,23 @@ impl Serialize for Later {
     }
 }
 
-impl<'de> Deserialize<'de> for Later {
+impl<'de> Deserialize<'de> for UnknownFields {
     fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
         struct Rest;
         impl<'de> Visitor<'de> for Rest {
-            type Value = Later;
+            type Value = UnknownFields;
 
             fn expecting(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
                 f.write_str("the trailing fields of a record")
             }
 
-            fn visit_seq<A: SeqAccess<'de>>(self, mut bytes: A) -> Result<Later, A::Error> {
+            fn visit_seq<A: SeqAccess<'de>>(self, mut bytes: A) -> Result<UnknownFields, A::Error> {
                 let mut rest = Vec::new();
                 // Reading a `u8` fails only at the end of the input.
                 while let Ok(Some(byte)) = bytes.next_element::<u8>() {
                     rest.push(byte);
                 }
-                Ok(Later(rest.into()))
+                Ok(UnknownFields(rest.into()))
             }
         }
         from.deserialize_tuple(usize::MAX, Rest)

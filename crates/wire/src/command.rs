@@ -12,11 +12,11 @@ use crate::ids::{ClientMsgId, DeviceId, TenantId, UserId};
 
 pub use crate::message::{Draft, message_id};
 pub use answer::{
-    Ack, Answer, Delivery, Glimpse, InboxLine, LastMessage, MemberView, MessageNotes, PersonView,
-    Private, Reaction, Refusal, View,
+    Ack, Answer, Delivery, InboxItem, InboxPreview, LastMessage, MemberView, MessageAnnotations,
+    PersonView, PrivateData, Reaction, Refusal, View,
 };
 pub use mesh::{MeshCommand, TableWrite};
-pub use query::{InboxPlace, Query};
+pub use query::{InboxCursor, Query};
 pub use user::{Amendment, UserCommand};
 
 /// The user on whose behalf a request is made, as authenticated by the edge.

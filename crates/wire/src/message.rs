@@ -5,7 +5,7 @@ mod body;
 
 use serde::{Deserialize, Serialize, Serializer};
 
-use crate::codec::Later;
+use crate::codec::UnknownFields;
 use crate::ids::{ClientMsgId, ConversationId, DeviceId, MessageId, UserId};
 
 pub use attachment::Attachment;
@@ -33,7 +33,7 @@ pub struct Message {
     pub revision: Option<Revision>,
     /// Fields from a newer node, preserved when the message is recovered.
     #[serde(default)]
-    pub later: Later,
+    pub unknown: UnknownFields,
 }
 
 impl Message {
@@ -87,7 +87,7 @@ pub struct Draft {
     pub attachments: Vec<Attachment>,
     /// Fields from a newer edge, preserved when the draft becomes a message.
     #[serde(default)]
-    pub later: Later,
+    pub unknown: UnknownFields,
 }
 
 crate::record!(Message, Revision, Draft);
@@ -104,20 +104,20 @@ impl Draft {
             mentions: Vec::new(),
             meta: None,
             attachments: Vec::new(),
-            later: Later::default(),
+            unknown: UnknownFields::default(),
         }
     }
 
     /// Omits empty trailing fields. An older owner would include them in the fingerprint, so a
     /// retry across an upgrade would look like a different message.
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, later } =
+        let Self { client_msg_id, body, reply_to, thread, mentions, meta, attachments, unknown } =
             self;
         let first = (client_msg_id, body, reply_to, thread, mentions, meta);
-        if attachments.is_empty() && later.bytes().is_empty() {
+        if attachments.is_empty() && unknown.bytes().is_empty() {
             return first.serialize(to);
         }
-        (first, attachments, later).serialize(to)
+        (first, attachments, unknown).serialize(to)
     }
 }
 

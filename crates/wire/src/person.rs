@@ -115,7 +115,7 @@ crate::record!(
 
 /// Lowercases a name for case-insensitive lookup.
 #[must_use]
-pub fn folded(name: &str) -> SmolStr {
+pub fn fold_case(name: &str) -> SmolStr {
     name.to_lowercase().into()
 }
 

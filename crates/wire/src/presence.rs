@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::change::Since;
+use crate::change::StreamPosition;
 use crate::ids::{TenantId, UserId};
 
 /// A user id qualified by its tenant.
@@ -31,7 +31,7 @@ pub enum Presence {
 pub struct Privacy {
     /// Position of the settings in the user stream. The latest wins, regardless of which edge
     /// reports it.
-    pub since: Since,
+    pub since: StreamPosition,
     /// Whether the last-seen time is hidden from other users.
     pub hides_last_seen: bool,
     /// Sorted hashes of the users to whom this user always appears offline.

@@ -57,7 +57,7 @@ numbered!(Signal);
 /// A signal as delivered to the watchers of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Signalled {
+pub struct SignalDelivery {
     /// The conversation.
     pub conversation: ConversationId,
     /// The user.
@@ -66,4 +66,4 @@ pub struct Signalled {
     pub signal: Signal,
 }
 
-crate::record!(Signalled);
+crate::record!(SignalDelivery);

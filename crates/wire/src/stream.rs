@@ -27,7 +27,7 @@ mod to_owner;
 pub use control::{NodeReply, NodeRequest};
 pub use from_owner::{FromOwner, StreamEnd, feed_frame};
 pub use opening::{
-    HEADER_BYTES_MAX, Hello, Notice, Purpose, REPORTED_LINKS_MAX, StreamHeader, WorldClaim,
+    HEADER_BYTES_MAX, Hello, Notice, Purpose, REPORTED_LINKS_MAX, StreamHeader, WorldDigests,
 };
 pub use presence::{
     FromPresenceHub, PRESENCE_BLOCKS_PER_FRAME, PRESENCE_USERS_PER_FRAME, ToPresenceHub,

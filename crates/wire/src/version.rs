@@ -122,7 +122,7 @@ impl Features {
 
     /// Returns all features except `withheld`, to emulate an older version.
     #[must_use]
-    pub fn all_but(withheld: &[Feature]) -> Self {
+    pub fn all_except(withheld: &[Feature]) -> Self {
         Feature::ALL.into_iter().filter(|feature| !withheld.contains(feature)).collect()
     }
 
@@ -151,7 +151,7 @@ impl Features {
 
     /// Returns the required feature if it is missing from the set.
     #[must_use]
-    pub fn lack(&self, needs: Option<Feature>) -> Option<Feature> {
+    pub fn missing(&self, needs: Option<Feature>) -> Option<Feature> {
         needs.filter(|feature| !self.has(*feature))
     }
 }
@@ -195,7 +195,7 @@ impl fmt::Display for Features {
 /// Returns the error for a request that the peer is too old to handle. The same request succeeds
 /// once the peer is upgraded.
 #[must_use]
-pub fn lacking(feature: Feature) -> Refusal {
+pub fn missing_feature(feature: Feature) -> Refusal {
     let message = format!("a node on the route lacks the feature \"{feature}\"; try again later");
     let mut refusal = Refusal::new(ErrorCode::HomeUnavailable, message);
     refusal.retry_after_ms = Some(UPGRADE_RETRY_MS);
@@ -220,14 +220,14 @@ mod tests {
 
     #[test]
     fn withheld_features_are_reported_as_missing() {
-        let older = Features::all_but(&[Feature::Moves]);
+        let older = Features::all_except(&[Feature::Moves]);
         assert!(!older.has(Feature::Moves) && Features::all().has(Feature::Moves));
         assert_eq!(
-            (older.lack(None), older.lack(Some(Feature::Moves))),
+            (older.missing(None), older.missing(Some(Feature::Moves))),
             (None, Some(Feature::Moves))
         );
         assert_eq!(older.shared_with(&Features::all()), older);
-        assert!(lacking(Feature::Moves).code.is_retryable());
+        assert!(missing_feature(Feature::Moves).code.is_retryable());
     }
 
     #[test]

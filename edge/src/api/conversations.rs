@@ -103,7 +103,7 @@ fn check_kind(shared: &Shared, kind: ConversationKind) -> Result<(), Refused> {
     }
     // An older node could not read a log that contains a channel.
     if kind == ConversationKind::Channel && shared.env.mesh.lacking(Feature::Channels).is_some() {
-        return Err(version::lacking(Feature::Channels).into());
+        return Err(version::missing_feature(Feature::Channels).into());
     }
     Ok(())
 }

@@ -10,7 +10,7 @@ use axum::extract::State;
 use limits::overload::Work;
 use serde::Deserialize;
 use wire::client::http::{InboxEntry, InboxResponse, LastEntry};
-use wire::command::{Answer, Glimpse, InboxLine, InboxPlace, LastMessage, Query};
+use wire::command::{Answer, InboxCursor, InboxItem, InboxPreview, LastMessage, Query};
 use wire::limits::{INBOX_PAGE_DEFAULT, INBOX_PAGE_MAX};
 use wire::{ConversationId, ErrorCode};
 
@@ -66,7 +66,7 @@ const PINNED: &str = "p";
 /// The start of a page. Its text form is opaque to clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Cursor {
-    Position(InboxPlace),
+    Position(InboxCursor),
     /// A position in an inbox that is ordered by ID.
     Id(ConversationId),
 }
@@ -74,7 +74,7 @@ enum Cursor {
 impl fmt::Display for Cursor {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::Position(InboxPlace { as_of_ms, active_ms, conversation, is_pinned }) => {
+            Self::Position(InboxCursor { as_of_ms, active_ms, conversation, is_pinned }) => {
                 let pinned = if *is_pinned { PINNED } else { "" };
                 write!(f, "{pinned}{as_of_ms}.{active_ms}.{conversation}")
             }
@@ -100,7 +100,7 @@ impl FromStr for Cursor {
         let (active_ms, conversation) =
             rest.split_once('.').ok_or_else(|| Refused::bad_request(unknown))?;
         let time = |text: &str| text.parse().map_err(|_| Refused::bad_request(unknown));
-        Ok(Self::Position(InboxPlace {
+        Ok(Self::Position(InboxCursor {
             as_of_ms: time(as_of_ms)?,
             active_ms: time(active_ms)?,
             conversation: id(conversation)?,
@@ -109,9 +109,9 @@ impl FromStr for Cursor {
     }
 }
 
-fn entry(line: InboxLine) -> InboxEntry {
-    let InboxLine { conversation, name, joined_seq, head_seq, read_seq, last_ts_ms, .. } = line;
-    let Glimpse { last, mentions, counterpart } = line.glimpse;
+fn entry(line: InboxItem) -> InboxEntry {
+    let InboxItem { conversation, name, joined_seq, head_seq, read_seq, last_ts_ms, .. } = line;
+    let InboxPreview { last, mentions, counterpart } = line.preview;
     let last = last.map(|LastMessage { seq, sender, preview, ts_ms }| LastEntry {
         seq,
         sender: sender.to_string(),

@@ -10,7 +10,7 @@ use http::StatusCode;
 use serde::Deserialize;
 use wire::client::event::{AckPayload, MessagePayload};
 use wire::client::http::{EditMessage, HistoryResponse, PostMessage};
-use wire::command::{Amendment, Answer, MessageNotes, Query, UserCommand};
+use wire::command::{Amendment, Answer, MessageAnnotations, Query, UserCommand};
 use wire::{ClientMsgId, ConversationId, MessageId, limits};
 
 use super::page;
@@ -77,7 +77,7 @@ async fn read(
         return Err(internal().into());
     };
     page::check_ver(ver, at_least_ver)?;
-    let mut notes: HashMap<u64, MessageNotes> =
+    let mut notes: HashMap<u64, MessageAnnotations> =
         notes.into_iter().map(|notes| (notes.seq, notes)).collect();
     let bytes = messages.iter().map(page::json_size).sum();
     let messages = messages.into_iter().filter_map(move |change| {

@@ -17,7 +17,7 @@ use wire::client::person::{
 };
 use wire::command::{Actor, Answer, PersonView, Query, Refusal, UserCommand};
 use wire::limits::{DISPLAY_NAME_BYTES, PEOPLE_FOUND, USERS_PER_REQUEST};
-use wire::person::folded;
+use wire::person::fold_case;
 use wire::{ConversationId, ErrorCode, UserId};
 
 use crate::extract::{Json, PathParam, PathParams, User, UserQuery, user_id};
@@ -146,7 +146,7 @@ async fn find(shared: &Arc<Shared>, actor: &Actor, begins: &str) -> Result<Vec<U
         let message = format!("query: more than {DISPLAY_NAME_BYTES} bytes");
         return Err(Refused::new(ErrorCode::TooLarge, message));
     }
-    let begins = folded(begins.trim_start());
+    let begins = fold_case(begins.trim_start());
     let letter = begins.chars().next().ok_or_else(|| Refused::bad_request("query: empty"))?;
     let directory = shared.env.world.directory_id(&actor.tenant, letter);
     let directory = directory.ok_or_else(internal)?;

@@ -3,7 +3,7 @@
 
 use wire::ConversationId;
 use wire::client::event::ReceiptKind;
-use wire::signal::{Signal, Signalled};
+use wire::signal::{Signal, SignalDelivery};
 
 use super::Session;
 
@@ -33,7 +33,7 @@ pub(crate) enum Visibility {
 }
 
 /// Returns how much of a signal a session may see. A session's own signals are not echoed to it.
-pub(crate) fn visibility(session: &Session, signalled: &Signalled) -> Visibility {
+pub(crate) fn visibility(session: &Session, signalled: &SignalDelivery) -> Visibility {
     let is_own = session.actor.user == signalled.user;
     let is_visible = match signalled.signal {
         Signal::Typing { .. } => !is_own,

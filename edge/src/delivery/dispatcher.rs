@@ -6,7 +6,7 @@ use conversation::delivery::StartAt;
 use shard_client::OwnerView;
 use tokio::sync::watch;
 use wire::command::{Answer, Delivery, Query, Refusal};
-use wire::signal::Signalled;
+use wire::signal::SignalDelivery;
 use wire::{ConversationId, UserId};
 
 use super::Interest;
@@ -141,7 +141,7 @@ impl Feed for Dispatcher {
         interest.delivered(delivery, &self.encoder, effects);
     }
 
-    fn signal(interest: &mut Interest, signalled: Signalled, effects: &mut Effects) {
+    fn signal(interest: &mut Interest, signalled: SignalDelivery, effects: &mut Effects) {
         interest.signal(signalled, effects);
     }
 

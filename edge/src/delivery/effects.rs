@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use conversation::delivery::Place;
-use wire::signal::Signalled;
+use wire::signal::SignalDelivery;
 use wire::{ConversationId, TenantId, UserId};
 
 use crate::client::Session;
@@ -21,7 +21,7 @@ pub(crate) struct Effects {
     /// Sessions whose user's privacy settings have changed.
     pub(crate) settings: Vec<Arc<Session>>,
     /// Signals that go only to their sender's own sessions, with the sender's tenant.
-    pub(crate) own_signals: Vec<(TenantId, Signalled)>,
+    pub(crate) own_signals: Vec<(TenantId, SignalDelivery)>,
 }
 
 /// A session was taken off the live feed of a conversation and needs the changes after `have`.

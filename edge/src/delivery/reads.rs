@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use wire::command::{Actor, Answer, InboxLine, Query, Refusal};
+use wire::command::{Actor, Answer, InboxItem, Query, Refusal};
 use wire::stream::ToReplica;
 use wire::{ConversationId, Durability};
 
@@ -78,7 +78,7 @@ impl Dispatcher {
         if let Some(Answer::Recent { lines, next }) =
             self.read_replica(own, &actor, &query, 0).await
         {
-            let is_new = |line: &InboxLine| {
+            let is_new = |line: &InboxItem| {
                 let id = &line.conversation;
                 let seen = self.route.interest(id, |interest| interest.seen_by(id, &actor));
                 seen.is_some_and(|seen| line.head_seq >= seen.seq)

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use conversation::people;
-use wire::command::{Answer, PersonView, Private, Query};
+use wire::command::{Answer, PersonView, PrivateData, Query};
 
 use super::dispatcher::Dispatcher;
 use super::recipient::AttachGuard;
@@ -39,7 +39,7 @@ impl Dispatcher {
         });
     }
 
-    async fn query_settings(self: &Arc<Self>, session: &Session) -> Option<Private> {
+    async fn query_settings(self: &Arc<Self>, session: &Session) -> Option<PrivateData> {
         let actor = &session.actor;
         let own = self.route.env.world.user_stream_id(&actor.tenant, &actor.user)?;
         let query = Query::Person { user: actor.user.clone() };

@@ -2,7 +2,7 @@
 
 use wire::client::event::{ReceiptKind, ReceiptPayload, TypingPayload, TypingState};
 use wire::limits::TYPING_MS;
-use wire::signal::{Signal, Signalled};
+use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, ConversationKind};
 
 use super::Interest;
@@ -16,7 +16,7 @@ use crate::outbox::{Bound, Queued};
 
 impl Interest {
     /// Handles a signal from the owner.
-    pub(crate) fn signal(&self, signalled: Signalled, effects: &mut Effects) {
+    pub(crate) fn signal(&self, signalled: SignalDelivery, effects: &mut Effects) {
         let conversation = signalled.conversation;
         if conversation.kind != ConversationKind::Channel {
             return self.signal_to(&conversation, &signalled, effects.bound);
@@ -30,7 +30,12 @@ impl Interest {
     }
 
     /// Queues a signal for the live sessions of `watched` that have space for it.
-    pub(crate) fn signal_to(&self, watched: &ConversationId, signalled: &Signalled, bound: Bound) {
+    pub(crate) fn signal_to(
+        &self,
+        watched: &ConversationId,
+        signalled: &SignalDelivery,
+        bound: Bound,
+    ) {
         let Some(entry) = self.conversations.get(watched) else { return };
         let Some((lane, frame)) = encode(signalled) else { return };
         let mut delivered = None;
@@ -49,7 +54,7 @@ impl Interest {
 }
 
 /// Encodes a signal for clients. Returns `None` for an unknown kind.
-fn encode(signalled: &Signalled) -> Option<(Lane, Encoded)> {
+fn encode(signalled: &SignalDelivery) -> Option<(Lane, Encoded)> {
     let conversation = Some(signalled.conversation.to_string());
     match &signalled.signal {
         Signal::Typing { active } => {
@@ -68,7 +73,7 @@ fn encode(signalled: &Signalled) -> Option<(Lane, Encoded)> {
     }
 }
 
-fn encode_receipt(signalled: &Signalled, kind: ReceiptKind, seq: u64) -> Encoded {
+fn encode_receipt(signalled: &SignalDelivery, kind: ReceiptKind, seq: u64) -> Encoded {
     let payload = ReceiptPayload { user_id: signalled.user.to_string(), kind, seq };
     frame::notice("receipt", Some(signalled.conversation.to_string()), payload)
 }

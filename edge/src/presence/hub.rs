@@ -187,7 +187,7 @@ impl HubService {
         let may_know = |tenant: &TenantId| placement::may_know(&self.world, peer.region, tenant);
         let is_local = peer.region == self.node.region;
         self.change(|state| match frame {
-            ToPresenceHub::Tell { users, is_all, privacy } => {
+            ToPresenceHub::Update { users, is_all, privacy } => {
                 // Apply the privacy settings before the presence is published.
                 for (at, privacy) in privacy {
                     let told = users.get(at as usize).filter(|_| is_local);

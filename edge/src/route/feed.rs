@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use wire::ConversationId;
 use wire::command::{Answer, Delivery, Refusal};
-use wire::signal::Signalled;
+use wire::signal::SignalDelivery;
 use wire::stream::ToOwner;
 
 /// Consumes the changes and signals that shard owners send.
@@ -28,7 +28,7 @@ pub(crate) trait Feed: Send + Sync + Sized + 'static {
 
     fn deliver(&self, watches: &mut Self::Watches, delivery: Delivery, effects: &mut Self::Effects);
 
-    fn signal(watches: &mut Self::Watches, signalled: Signalled, effects: &mut Self::Effects);
+    fn signal(watches: &mut Self::Watches, signalled: SignalDelivery, effects: &mut Self::Effects);
 
     /// Runs the deferred work. The caller must not hold any lock.
     fn apply(self: &Arc<Self>, effects: Self::Effects);

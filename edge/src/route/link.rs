@@ -239,7 +239,7 @@ async fn write<F: Feed>(route: &Route<F>, link: &Link<F>, mut sender: Sender) {
             (unsent, requests.has_unsent())
         };
         for (to, feature) in refused {
-            to(Err(version::lacking(feature)));
+            to(Err(version::missing_feature(feature)));
         }
         let (watches, more_watches) =
             link.interest(|interest| (interest.frames(FRAMES_PER_FLUSH), interest.has_frames()));

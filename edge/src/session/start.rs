@@ -11,7 +11,7 @@ use conversation::delivery::{Settling, StartAt};
 use tasks::clock::unix_ms;
 use tokio::sync::mpsc;
 use wire::client::event::{Hello, HelloLimits};
-use wire::command::{Answer, InboxLine, Query, Refusal};
+use wire::command::{Answer, InboxItem, Query, Refusal};
 use wire::{ConversationId, limits};
 
 use super::Sessions;
@@ -101,7 +101,7 @@ async fn register(sessions: &Sessions, session: &Session) {
     }
 }
 
-type Page = (Vec<InboxLine>, Option<ConversationId>, u64);
+type Page = (Vec<InboxItem>, Option<ConversationId>, u64);
 
 async fn page(
     sessions: &Sessions,

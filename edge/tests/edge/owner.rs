@@ -14,7 +14,7 @@ use mesh::{Channel, Mesh};
 use tokio::sync::mpsc;
 use topology::World;
 use wire::change::{Change, Event};
-use wire::command::{Actor, Answer, Command, Delivery, InboxPlace, MeshCommand, Query, Refusal};
+use wire::command::{Actor, Answer, Command, Delivery, InboxCursor, MeshCommand, Query, Refusal};
 use wire::receipt::Receipt;
 use wire::signal::Signal;
 use wire::stream::{FromOwner, StreamEnd, ToOwner};
@@ -422,7 +422,7 @@ impl Homes {
 
 impl Homes {
     /// A page of an inbox, with the heads as they are.
-    fn recent(&mut self, own: ConversationId, after: Option<InboxPlace>, limit: usize) -> Answer {
+    fn recent(&mut self, own: ConversationId, after: Option<InboxCursor>, limit: usize) -> Answer {
         let mut search = Search::new(self.home(own).rules.inbox().clone(), after, limit);
         loop {
             let wanted = search.wanted();

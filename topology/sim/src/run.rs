@@ -153,7 +153,7 @@ impl<'a> Run<'a> {
         let tick = Duration::from_millis(scenario.tick_ms.max(1));
         let mut site = Site::new(&scenario.world, rng.random(), tick, options.mutant)?;
         if scenario.is_upgrade() {
-            site.features = Features::all_but(&Feature::ALL);
+            site.features = Features::all_except(&Feature::ALL);
         }
         let ledger = Ledger::new(timeline);
         let (phase, wanted) = watch::channel(Phase::Settle);

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use sha2::{Digest, Sha256};
 use wire::ZoneId;
-use wire::stream::WorldClaim;
+use wire::stream::WorldDigests;
 
 use super::{World, Zone};
 
@@ -13,7 +13,7 @@ impl World {
     /// keys of tenants' identity providers, how long their users may edit, delays and losses of links,
     /// and the age of logs.
     #[must_use]
-    pub fn claim(&self) -> WorldClaim {
+    pub fn claim(&self) -> WorldDigests {
         let mut founding: Vec<(ZoneId, u64)> =
             self.zones.iter().map(|zone| (zone.id, digest([zone.founding()]))).collect();
         founding.sort_unstable();
@@ -34,7 +34,7 @@ impl World {
             )
         }));
         lines.sort_unstable();
-        WorldClaim { digest: digest(lines), founding }
+        WorldDigests { digest: digest(lines), founding }
     }
 }
 

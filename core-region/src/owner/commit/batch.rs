@@ -236,7 +236,7 @@ mod tests {
             recovered: false,
             reply_no: None,
             revision: None,
-            later: Default::default(),
+            unknown: Default::default(),
         };
         let conversation = ConversationId { kind: ConversationKind::Group, shard, unique: [1; 16] };
         let event = Event::Message(message);

@@ -11,7 +11,7 @@ use std::sync::Arc;
 
 use wire::ConversationId;
 use wire::change::Activity;
-use wire::command::{Glimpse, InboxLine, InboxPlace};
+use wire::command::{InboxCursor, InboxItem, InboxPreview};
 
 use super::{Inbox, Join, Key, activity};
 
@@ -30,7 +30,7 @@ pub struct Last {
 /// See the module.
 pub struct Search {
     inbox: Arc<Inbox>,
-    after: Option<InboxPlace>,
+    after: Option<InboxCursor>,
     limit: usize,
     /// All that may have been active later than this are in `lines`, wanted, or not on the page.
     seen_to: Option<Key>,
@@ -44,7 +44,7 @@ pub struct Search {
 impl Search {
     /// `after`: the page behind this place.
     #[must_use]
-    pub fn new(inbox: Arc<Inbox>, after: Option<InboxPlace>, limit: usize) -> Self {
+    pub fn new(inbox: Arc<Inbox>, after: Option<InboxCursor>, limit: usize) -> Self {
         let lines = BTreeMap::new();
         let (seen_to, wanted_max, learned) = (None, limit + 1, Vec::new());
         Self { inbox, after, limit, seen_to, lines, wanted_max, learned }
@@ -105,7 +105,7 @@ impl Search {
     /// Whether it belongs to this page or a later one.
     fn is_behind(&self, key: Key) -> bool {
         self.after.is_none_or(|after| {
-            let InboxPlace { active_ms, conversation, is_pinned, .. } = after;
+            let InboxCursor { active_ms, conversation, is_pinned, .. } = after;
             key < Key { is_pinned, active_ms, conversation }
         })
     }
@@ -152,12 +152,12 @@ impl Search {
     /// The page, without read cursors, and the place of its last line if there are more. `now_ms`: as
     /// in [`Search::found`].
     #[must_use]
-    pub fn page(&self, now_ms: u64) -> (Vec<InboxLine>, Option<InboxPlace>) {
+    pub fn page(&self, now_ms: u64) -> (Vec<InboxItem>, Option<InboxCursor>) {
         let shown = || self.lines.iter().rev().take(self.limit);
         let line = |(key, last): (&Key, &Option<Option<Last>>)| {
             let id = key.conversation;
             let (join, last) = (&self.inbox.joins[&id], last.flatten().unwrap_or_default());
-            InboxLine {
+            InboxItem {
                 conversation: id,
                 name: join.name.clone(),
                 at_ver: join.at_ver,
@@ -165,7 +165,7 @@ impl Search {
                 head_seq: last.seq,
                 read_seq: join.joined_seq.saturating_sub(1),
                 last_ts_ms: last.ts_ms.max(join.joined_ms),
-                glimpse: Glimpse::default(),
+                preview: InboxPreview::default(),
                 settings: self.inbox.settings(&id),
             }
         };
@@ -174,7 +174,7 @@ impl Search {
             let least = if is_pinned { now_ms } else { 0 };
             let newest = || shown().map(|(key, _)| key.active_ms).fold(least, u64::max);
             let as_of_ms = self.after.map_or_else(newest, |after| after.as_of_ms);
-            InboxPlace { as_of_ms, active_ms, conversation, is_pinned }
+            InboxCursor { as_of_ms, active_ms, conversation, is_pinned }
         };
         let next = shown().next_back().filter(|_| self.lines.len() > self.limit).map(place);
         (shown().map(line).collect(), next)

@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use wire::change::Since;
+use wire::change::StreamPosition;
 use wire::stream::{PRESENCE_BLOCKS_PER_FRAME, PRESENCE_USERS_PER_FRAME, ToPresenceHub};
 
 use super::{Presence, Privacy, TenantUser};
@@ -36,7 +36,7 @@ struct User {
     /// When others could last see them.
     last_seen_ms: u64,
     told: Presence,
-    told_since: Since,
+    told_since: StreamPosition,
     told_ms: Option<u64>,
     due_ms: Option<u64>,
 }
@@ -50,7 +50,7 @@ impl User {
     }
 
     /// What others are to hear of it.
-    fn privacy_after(&self, since: Since) -> Option<Arc<Privacy>> {
+    fn privacy_after(&self, since: StreamPosition) -> Option<Arc<Privacy>> {
         self.privacy.clone().filter(|privacy| privacy.since > since)
     }
 }
@@ -186,7 +186,9 @@ impl Devices {
     /// What others were told of those who are there.
     pub fn told(&self) -> impl Iterator<Item = Told> {
         let told = self.users.iter().filter(|(_, known)| !known.told.is_offline());
-        told.map(|(user, known)| (user.clone(), known.told, known.privacy_after(Since::default())))
+        told.map(|(user, known)| {
+            (user.clone(), known.told, known.privacy_after(StreamPosition::default()))
+        })
     }
 }
 
@@ -202,7 +204,7 @@ pub fn tell(untold: &mut VecDeque<Told>, is_all: bool) -> ToPresenceHub {
         }
         users.push((user, presence));
     }
-    ToPresenceHub::Tell { users, is_all: is_all && untold.is_empty(), privacy }
+    ToPresenceHub::Update { users, is_all: is_all && untold.is_empty(), privacy }
 }
 
 #[cfg(test)]
@@ -292,7 +294,7 @@ mod tests {
     #[test]
     fn the_settings_of_an_invisible_user_do_not_carry_the_time_at_which_they_came() {
         let mut edge = Edge(Devices::default());
-        let since = Since { ver: 1, ..Since::default() };
+        let since = StreamPosition { ver: 1, ..StreamPosition::default() };
         edge.0.come(&ann(), 1, 0);
         edge.0.allow(&ann(), Arc::new(Privacy { since, ..Privacy::default() }), 0);
         edge.set(1, offline(0), 10);
@@ -302,7 +304,7 @@ mod tests {
     #[test]
     fn nobody_is_told_of_a_user_before_it_is_known_what_they_let_others_see() {
         let privacy = |ver, hides_last_seen| {
-            let since = Since { ver, ..Since::default() };
+            let since = StreamPosition { ver, ..StreamPosition::default() };
             Arc::new(Privacy { since, hides_last_seen, ..Privacy::default() })
         };
         let mut edge = Edge(Devices::default());

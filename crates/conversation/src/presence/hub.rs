@@ -10,7 +10,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 
-use wire::change::Since;
+use wire::change::StreamPosition;
 use wire::stream::PRESENCE_BLOCKS_PER_FRAME;
 use wire::{NodeId, RegionId, TenantId};
 
@@ -68,7 +68,7 @@ struct Stream {
 struct Watched {
     user: TenantUser,
     said: Option<Presence>,
-    said_since: Since,
+    said_since: StreamPosition,
 }
 
 /// What a peer is to hear, by the numbers of the users.
@@ -192,7 +192,7 @@ impl Hub {
         }
         peer.watched.insert(
             number,
-            Watched { user: name.clone(), said: None, said_since: Since::default() },
+            Watched { user: name.clone(), said: None, said_since: StreamPosition::default() },
         );
         peer.changed.insert(number);
         self.touched.insert(stream);
@@ -469,7 +469,7 @@ mod tests {
     #[test]
     fn what_a_user_lets_others_see_comes_with_their_presence_and_the_latest_counts() {
         let privacy = |ver| {
-            let since = Since { ver, ..Since::default() };
+            let since = StreamPosition { ver, ..StreamPosition::default() };
             Privacy { since, hides_last_seen: true, blocked: vec![ver] }
         };
         let mut hub = hub();

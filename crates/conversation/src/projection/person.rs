@@ -1,5 +1,5 @@
 use serde::{Deserialize, Serialize};
-use wire::change::{Blocked, Configured, Listed, ProfileChanged, Since};
+use wire::change::{Blocked, Configured, Listed, ProfileChanged, StreamPosition};
 use wire::person::{ConversationSettings, Profile, UserSettings};
 use wire::{ConversationId, Position, UserId};
 
@@ -12,7 +12,7 @@ pub struct ProfileRow {
     pub stream: ConversationId,
     pub profile: Profile,
     pub settings: UserSettings,
-    pub since: Since,
+    pub since: StreamPosition,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
 }
@@ -24,7 +24,7 @@ pub struct BlockRow {
     pub conversation: ConversationId,
     pub user: UserId,
     pub active: bool,
-    pub since: Since,
+    pub since: StreamPosition,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
 }
@@ -36,7 +36,7 @@ pub struct ConfiguredRow {
     pub stream: ConversationId,
     pub conversation: ConversationId,
     pub settings: ConversationSettings,
-    pub since: Since,
+    pub since: StreamPosition,
     /// See [`HeadRow::at`](super::HeadRow::at).
     pub at: Position,
 }

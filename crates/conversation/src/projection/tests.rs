@@ -2,7 +2,7 @@ use std::fmt::Write as _;
 
 use wire::change::{
     Active, Blocked, Configured, Home, InvitesChanged, Joined, Left, Listed, MovedIn, MovedOut,
-    Pinned, PostPolicy, ProfileChanged, Setting, Since, Stored, Tenure,
+    Pinned, PostPolicy, ProfileChanged, Setting, Stored, StreamPosition, Tenure,
 };
 use wire::codec::Unknown;
 use wire::command::Draft;
@@ -41,7 +41,7 @@ fn message(seq: u64, body: Body) -> Event {
         recovered: false,
         reply_no: None,
         revision: None,
-        later: Default::default(),
+        unknown: Default::default(),
     })
 }
 
@@ -132,7 +132,7 @@ fn frames() -> Vec<(&'static str, LogFrame)> {
     let invites = InvitesChanged { by: user("ann"), invites: vec![invite] };
     let thread = Draft { thread: Some(2), ..sent.draft.clone() };
     let reply = Message { draft: thread, reply_no: Some(3), ..sent };
-    let since = Since { epoch: Epoch(4), ver: 1 };
+    let since = StreamPosition { epoch: Epoch(4), ver: 1 };
     let allowed = UserSettings::default();
     let profile = Profile { display_name: "Ann".into(), ..Profile::default() };
     let profile =

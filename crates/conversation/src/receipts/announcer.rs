@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use wire::limits::GROUP_MEMBERS;
-use wire::signal::{Signal, Signalled};
+use wire::signal::{Signal, SignalDelivery};
 use wire::{ConversationId, UserId};
 
 /// Events to sessions for each conversation and interval: receipts times those who are told.
@@ -27,13 +27,17 @@ struct Budget {
     /// Events of this interval.
     spent: usize,
     /// By user, and whether they have read it.
-    waiting: BTreeMap<(UserId, bool), (Signalled, usize)>,
+    waiting: BTreeMap<(UserId, bool), (SignalDelivery, usize)>,
     order: VecDeque<(UserId, bool)>,
 }
 
 impl Announcer {
     /// Takes a receipt that so many users are to hear of. Returns it when it is told now.
-    pub fn announce(&mut self, signalled: Signalled, audience: usize) -> Option<Signalled> {
+    pub fn announce(
+        &mut self,
+        signalled: SignalDelivery,
+        audience: usize,
+    ) -> Option<SignalDelivery> {
         let Signal::Receipt { read, .. } = signalled.signal else { return Some(signalled) };
         let budget = self.conversations.entry(signalled.conversation).or_default();
         if budget.order.is_empty() && budget.spent < EVENTS_PER_INTERVAL {
@@ -57,7 +61,7 @@ impl Announcer {
     }
 
     /// Begins an interval. Returns what is told now.
-    pub fn next_interval(&mut self) -> Vec<Signalled> {
+    pub fn next_interval(&mut self) -> Vec<SignalDelivery> {
         let mut told = Vec::new();
         self.conversations.retain(|_, budget| {
             budget.spent = 0;

@@ -71,12 +71,12 @@ fn what_waits_is_bounded_and_cursors_that_wait_still_rise() {
     assert!(waiting.add(read(1, "u0", 2)));
 }
 
-fn told(name: &str, seq: u64) -> Signalled {
+fn told(name: &str, seq: u64) -> SignalDelivery {
     let signal = Signal::Receipt { read: true, seq, private: false };
-    Signalled { conversation: conversation(1), user: user(name), signal }
+    SignalDelivery { conversation: conversation(1), user: user(name), signal }
 }
 
-fn seq(signalled: &Signalled) -> u64 {
+fn seq(signalled: &SignalDelivery) -> u64 {
     match signalled.signal {
         Signal::Receipt { seq, .. } => seq,
         Signal::Typing { .. } | Signal::Unknown(_) => panic!("a receipt"),

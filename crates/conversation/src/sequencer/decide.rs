@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use smol_str::SmolStr;
 use wire::change::{Active, Activity, Change, Created, Event, Joined, Left, Message, Role};
-use wire::codec::Later;
+use wire::codec::UnknownFields;
 use wire::command::{Actor, Amendment, Command, Draft, MeshCommand, Refusal, UserCommand};
 use wire::limits::{ACTIVITIES_PER_NOTE, MEMBERS_PER_CHANGE};
 use wire::{ClientMsgId, ConversationId, ConversationKind, Epoch, ErrorCode, UserId};
@@ -227,7 +227,7 @@ impl Conversation {
                 recovered: false,
                 reply_no,
                 revision: None,
-                later: Later::default(),
+                unknown: UnknownFields::default(),
             }),
         ))
     }

@@ -1,7 +1,7 @@
 //! What a user changes in their own stream about themself: profile, settings, blocks.
 
 use smol_str::SmolStr;
-use wire::change::{Blocked, Configured, Event, Listed, ProfileChanged, Since};
+use wire::change::{Blocked, Configured, Event, Listed, ProfileChanged, StreamPosition};
 use wire::command::{Actor, Refusal};
 use wire::limits::{
     BLOCKS, DISPLAY_NAME_BYTES, PEOPLE_PER_LETTER, PINNED_CONVERSATIONS, STATUS_TEXT_BYTES,
@@ -71,10 +71,10 @@ impl Conversation {
         &self,
         moment: DecisionContext<'_>,
         actor: &Actor,
-        event: impl FnOnce(Since) -> Event,
+        event: impl FnOnce(StreamPosition) -> Event,
     ) -> Decision {
         let epoch = self.visible_epoch(moment);
-        let event = |ahead| event(Since { epoch, ver: self.head_ver + 1 + ahead });
+        let event = |ahead| event(StreamPosition { epoch, ver: self.head_ver + 1 + ahead });
         if self.facts.is_some() {
             return self.commit(moment, event(0));
         }
@@ -93,7 +93,7 @@ impl Conversation {
         check_profile(change)?;
         let (profile, settings) = change.on(self.person.profile(), self.person.settings());
         // Who says anything for the first time is listed from then on.
-        let is_first = self.person.since() == Since::default();
+        let is_first = self.person.since() == StreamPosition::default();
         if !is_first && (&profile, &settings) == (self.person.profile(), self.person.settings()) {
             return Ok(Decision::Already(Outcome::Person));
         }
@@ -110,7 +110,7 @@ impl Conversation {
         moment: DecisionContext<'_>,
         actor: &Actor,
         (user, active): (UserId, bool),
-        since: Option<Since>,
+        since: Option<StreamPosition>,
     ) -> Result<Decision, Refusal> {
         let by = actor.user.clone();
         if user == by {
@@ -148,7 +148,7 @@ impl Conversation {
         moment: DecisionContext<'_>,
         actor: &Actor,
         (letter, display_name): (char, SmolStr),
-        since: Since,
+        since: StreamPosition,
     ) -> Result<Decision, Refusal> {
         if self.id.kind != ConversationKind::People
             || self.id.unique != ConversationId::directory_key(&actor.tenant, letter)

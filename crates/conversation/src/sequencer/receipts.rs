@@ -3,7 +3,7 @@
 use wire::ConversationKind;
 use wire::command::Actor;
 use wire::receipt::Receipt;
-use wire::signal::{Signal, Signalled};
+use wire::signal::{Signal, SignalDelivery};
 
 use super::Conversation;
 use crate::receipts::{News, Said};
@@ -53,7 +53,8 @@ impl Conversation {
         let private = !self.shares_signals() || (said.read && said.private);
         // Whoever has read it has got it: that is not said twice.
         let signal = (read || delivered).then(|| Signal::Receipt { read, seq: said.seq, private });
-        let signalled = signal.map(|signal| Signalled { conversation, user: user.clone(), signal });
+        let signalled =
+            signal.map(|signal| SignalDelivery { conversation, user: user.clone(), signal });
         Some(News { receipts, signalled, audience: if private { 1 } else { members } })
     }
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::Bound;
 
 use smol_str::SmolStr;
-use wire::change::{Event, Since, Stored};
+use wire::change::{Event, Stored, StreamPosition};
 use wire::command::{Actor, Answer, Refusal, TableWrite};
 use wire::{ConversationKind, ErrorCode};
 
@@ -41,7 +41,7 @@ impl Table {
         self.value_bytes -= replaced.as_ref().map_or(0, value_bytes);
     }
 
-    pub(super) fn since(&self, key: &str) -> Option<Since> {
+    pub(super) fn since(&self, key: &str) -> Option<StreamPosition> {
         self.entries.get(key).map(|stored| stored.since)
     }
 
@@ -94,7 +94,8 @@ impl Conversation {
         let tenant = actor.tenant.clone();
         let event = |since| Event::Stored(Stored { tenant, table, key, value, etag, since });
         if self.id.kind == ConversationKind::Registry {
-            let since = Since { epoch: self.visible_epoch(moment), ver: self.head_ver + 1 };
+            let since =
+                StreamPosition { epoch: self.visible_epoch(moment), ver: self.head_ver + 1 };
             return Ok(self.commit(moment, event(since)));
         }
         self.check_own_stream(actor)?;

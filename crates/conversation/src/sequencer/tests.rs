@@ -252,7 +252,7 @@ fn said(seq: u64) -> Recorded {
         recovered: false,
         reply_no: None,
         revision: None,
-        later: Default::default(),
+        unknown: Default::default(),
     };
     let (conversation, event) = (group().id(), Event::Message(message));
     Change { conversation, ver: seq + 1, epoch: Epoch(1), ts_ms: NOW, event }.into()

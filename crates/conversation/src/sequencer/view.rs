@@ -2,7 +2,7 @@
 
 use std::ops::Bound;
 
-use wire::command::{Answer, Glimpse, InboxLine, MemberView, View};
+use wire::command::{Answer, InboxItem, InboxPreview, MemberView, View};
 use wire::limits::MEMBERS_PER_PAGE;
 use wire::{ConversationId, ConversationKind, Durability, RegionId, UserId};
 
@@ -88,13 +88,13 @@ impl Conversation {
         &self,
         after: Option<&ConversationId>,
         limit: usize,
-    ) -> (Vec<InboxLine>, bool) {
+    ) -> (Vec<InboxItem>, bool) {
         let mut rest = self.inbox.in_order_of_ids(after);
         let limit = if limit == 0 { usize::MAX } else { limit };
         let lines = rest
             .by_ref()
             .take(limit)
-            .map(|(conversation, join)| InboxLine {
+            .map(|(conversation, join)| InboxItem {
                 conversation,
                 name: join.name.clone(),
                 at_ver: join.at_ver,
@@ -102,7 +102,7 @@ impl Conversation {
                 head_seq: 0,
                 read_seq: join.joined_seq.saturating_sub(1),
                 last_ts_ms: join.joined_ms,
-                glimpse: Glimpse::default(),
+                preview: InboxPreview::default(),
                 settings: self.inbox.settings(&conversation),
             })
             .collect();

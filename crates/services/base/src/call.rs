@@ -6,7 +6,7 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use shard_client::calls::{self, Body};
 use wire::ErrorCode;
-use wire::client::request::shortened;
+use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::limits::HTTP_BODY_BYTES;
 use wire::service::CallHead;
@@ -89,7 +89,8 @@ impl Call {
 }
 
 fn unwanted(part: &str, why: impl ToString) -> Refusal {
-    let message = format!("the {part} is not what is wanted: {}", shortened(&why.to_string()));
+    let message =
+        format!("the {part} is not what is wanted: {}", truncate_middle(&why.to_string()));
     Refusal::new(ErrorCode::BadRequest, message)
 }
 

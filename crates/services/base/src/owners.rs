@@ -57,7 +57,7 @@ impl Owners {
     ) -> Result<Answer, Refusal> {
         // An older core could not read a log that holds the id of a table.
         if self.mesh.lacking(Feature::Services).is_some() {
-            return Err(version::lacking(Feature::Services));
+            return Err(version::missing_feature(Feature::Services));
         }
         let mut backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(1));
         let mut shard = conversation.shard;

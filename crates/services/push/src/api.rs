@@ -6,7 +6,7 @@ use async_trait::async_trait;
 use serde_json::{Value, json};
 use service::{Call, Chosen, Handler, Reply};
 use tasks::clock::unix_ms;
-use wire::client::request::shortened;
+use wire::client::request::truncate_middle;
 use wire::command::{Actor, Refusal};
 use wire::{DeviceId, ErrorCode};
 
@@ -94,7 +94,7 @@ fn parse(body: Value) -> Result<Registration, Refusal> {
     if !body["provider"].is_string() {
         return Err(bad_request("the provider is fcm, apns or webpush"));
     }
-    serde_json::from_value(body).map_err(|error| bad_request(shortened(&error.to_string())))
+    serde_json::from_value(body).map_err(|error| bad_request(truncate_middle(&error.to_string())))
 }
 
 fn bad_request(why: impl ToString) -> Refusal {

@@ -3,7 +3,7 @@
 use topology::World;
 use topology::world::{Transit, Zone};
 use wire::UserId;
-use wire::command::InboxLine;
+use wire::command::InboxItem;
 use wire::person::{ConversationSettings, Notify, PushPreview};
 
 use crate::schedule::Candidate;
@@ -26,16 +26,16 @@ pub(crate) fn choose<'a>(
 }
 
 /// Counts the unread messages that the user wants to be told of.
-pub(crate) fn unread(line: &InboxLine, now_ms: u64) -> u64 {
+pub(crate) fn unread(line: &InboxItem, now_ms: u64) -> u64 {
     let all = line.head_seq.saturating_sub(line.read_seq);
     match level(line.settings, now_ms) {
         Notify::All => all,
-        Notify::Mentions => all.min(line.glimpse.mentions.into()),
+        Notify::Mentions => all.min(line.preview.mentions.into()),
         Notify::None => 0,
     }
 }
 
-pub(crate) fn badge(lines: &[InboxLine], now_ms: u64) -> u32 {
+pub(crate) fn badge(lines: &[InboxItem], now_ms: u64) -> u32 {
     let sum: u64 = lines.iter().map(|line| unread(line, now_ms)).sum();
     // Android takes a signed number.
     i32::try_from(sum).unwrap_or(i32::MAX).unsigned_abs()

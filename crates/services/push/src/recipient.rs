@@ -8,7 +8,7 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use service::Table;
 use tasks::clock::unix_ms;
-use wire::command::{Actor, Answer, InboxLine, PersonView, Query, Refusal};
+use wire::command::{Actor, Answer, InboxItem, PersonView, Query, Refusal};
 use wire::limits::INBOX_PAGE_MAX;
 use wire::message::Message;
 use wire::person::{ConversationSettings, PushPreview};
@@ -97,7 +97,7 @@ impl Recipient {
     }
 
     /// The conversations that were active last. Only these count for the badge.
-    pub(crate) async fn inbox(&self) -> Result<Vec<InboxLine>, Refusal> {
+    pub(crate) async fn inbox(&self) -> Result<Vec<InboxItem>, Refusal> {
         let query = Query::Recent { after: None, limit: INBOX_PAGE_MAX };
         let answer = self.ask_stream(&self.actor.user, query).await?;
         if let Answer::Recent { lines, .. } = answer { Ok(lines) } else { Err(unreadable()) }

@@ -55,7 +55,7 @@ pub(super) fn message(seq: u64, sender: &str, body: &str) -> Event {
         recovered: false,
         reply_no: None,
         revision: None,
-        later: Default::default(),
+        unknown: Default::default(),
     })
 }
 

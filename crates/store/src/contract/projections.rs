@@ -6,7 +6,7 @@ use conversation::projection::{ChangeEntry, HeadRow, InboxRow, LastMessageRow, S
 use conversation::sequencer::{LoadedConversation, LoadedMessage, LoadedSegment, Needed};
 use smol_str::SmolStr;
 use wire::change::Recorded;
-use wire::command::{Glimpse, MessageNotes};
+use wire::command::{InboxPreview, MessageAnnotations};
 use wire::receipt::Receipt;
 use wire::{ClientMsgId, ConversationId, Position, ShardId, UserId};
 
@@ -116,7 +116,7 @@ pub trait Projections: Send + Sync {
         from_seq: u64,
         to_seq: u64,
         reader: &UserId,
-    ) -> Result<Vec<MessageNotes>, StoreError>;
+    ) -> Result<Vec<MessageAnnotations>, StoreError>;
 
     /// At most `limit` changes with a higher `ver` than `after_ver`, oldest first, without a hole:
     /// fewer, when a row is still on its way. Each comes with its place in the log. Behind the
@@ -200,7 +200,8 @@ pub trait Projections: Send + Sync {
     ) -> Result<Vec<Receipt>, StoreError>;
 
     /// What an inbox shows of these conversations, in their order.
-    async fn glimpses(&self, user: &UserId, of: &[Unread]) -> Result<Vec<Glimpse>, StoreError>;
+    async fn glimpses(&self, user: &UserId, of: &[Unread])
+    -> Result<Vec<InboxPreview>, StoreError>;
 
     /// How far a user has read these conversations (own sends count), in their order; 0: nothing.
     async fn read_cursors(

@@ -5,7 +5,7 @@ use conversation::projection::{ClusteringKey, Kind, MemberRow, MentionRow, Messa
 use futures_util::future::try_join4;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use wire::change::Recorded;
-use wire::command::{Glimpse, LastMessage};
+use wire::command::{InboxPreview, LastMessage};
 use wire::limits::{MENTIONS_COUNTED, PREVIEW_CHARS};
 use wire::{ConversationId, ConversationKind, UserId};
 
@@ -20,7 +20,7 @@ pub(super) async fn glimpse(
     rows: &impl Rows,
     user: &UserId,
     unread: Unread,
-) -> Result<Glimpse, StoreError> {
+) -> Result<InboxPreview, StoreError> {
     let Unread { conversation: id, head_seq, .. } = unread;
     let key = ClusteringKey::User(user.clone());
     let (last, mentions, counterpart, member) = try_join4(
@@ -32,7 +32,7 @@ pub(super) async fn glimpse(
     .await?;
     // The user's own stream may not have heard yet that they are out.
     if member.is_some_and(|row| row.gone) {
-        return Ok(Glimpse::default());
+        return Ok(InboxPreview::default());
     }
     let last = last.as_ref().and_then(|change| {
         let message = change.event.message()?;
@@ -44,7 +44,7 @@ pub(super) async fn glimpse(
             ts_ms: change.ts_ms,
         })
     });
-    Ok(Glimpse { last, mentions, counterpart })
+    Ok(InboxPreview { last, mentions, counterpart })
 }
 
 async fn message(

@@ -7,7 +7,7 @@ use conversation::projection::{
 };
 use conversation::sequencer::{LoadedMessage, Needed};
 use futures_util::future::try_join3;
-use wire::command::{MessageNotes, Reaction};
+use wire::command::{MessageAnnotations, Reaction};
 use wire::{ConversationId, UserId};
 
 use super::{Kind, ROWS_MAX, Rows, one, read};
@@ -45,8 +45,8 @@ pub(super) async fn of_page(
     id: ConversationId,
     (mut from, to): (u64, u64),
     reader: &UserId,
-) -> Result<Vec<MessageNotes>, StoreError> {
-    let mut notes: BTreeMap<u64, MessageNotes> = BTreeMap::new();
+) -> Result<Vec<MessageAnnotations>, StoreError> {
+    let mut notes: BTreeMap<u64, MessageAnnotations> = BTreeMap::new();
     while from <= to {
         let (bucket, end) = (Partition::bucket(id, from), Partition::last_of_bucket(from));
         let seqs = (from, end.min(to));
@@ -69,8 +69,8 @@ pub(super) async fn of_page(
     Ok(notes.into_values().collect())
 }
 
-fn note(notes: &mut BTreeMap<u64, MessageNotes>, seq: u64) -> &mut MessageNotes {
-    notes.entry(seq).or_insert_with(|| MessageNotes { seq, ..MessageNotes::default() })
+fn note(notes: &mut BTreeMap<u64, MessageAnnotations>, seq: u64) -> &mut MessageAnnotations {
+    notes.entry(seq).or_insert_with(|| MessageAnnotations { seq, ..MessageAnnotations::default() })
 }
 
 /// Those that somebody still has.

@@ -11,7 +11,7 @@ use crate::person::{ConversationSettings, Profile, UserSettings};
 #[derive(
     Clone, Copy, Debug, Default, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize,
 )]
-pub struct Since {
+pub struct StreamPosition {
     /// The client-visible epoch of the change.
     pub epoch: Epoch,
     /// The `ver` of the change.
@@ -29,7 +29,7 @@ pub struct ProfileChanged {
     /// The new settings.
     pub settings: UserSettings,
     /// Position of the original change: this one, or the one that it recovers.
-    pub since: Since,
+    pub since: StreamPosition,
     /// The previous display name, which is removed from the directory. `None` if there was no
     /// profile yet.
     #[serde(default)]
@@ -47,7 +47,7 @@ pub struct Blocked {
     /// `true` blocks the user, `false` unblocks them.
     pub active: bool,
     /// Position of the change in the user stream of `by`.
-    pub since: Since,
+    pub since: StreamPosition,
 }
 
 /// See [`Event::Configured`](super::Event::Configured).
@@ -59,7 +59,7 @@ pub struct Configured {
     /// The new settings.
     pub settings: ConversationSettings,
     /// See [`ProfileChanged::since`].
-    pub since: Since,
+    pub since: StreamPosition,
 }
 
 /// See [`Event::Listed`](super::Event::Listed).
@@ -73,7 +73,7 @@ pub struct Listed {
     /// The current display name, which may start with a different letter.
     pub display_name: SmolStr,
     /// Position of the profile change in the user stream.
-    pub since: Since,
+    pub since: StreamPosition,
 }
 
 crate::record!(ProfileChanged, Blocked, Configured, Listed);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use super::Since;
+use super::StreamPosition;
 use crate::ids::TenantId;
 
 /// See [`Event::Stored`](super::Event::Stored).
@@ -22,7 +22,7 @@ pub struct Stored {
     /// A random number chosen by the writer. Conditional writes compare it.
     pub etag: u64,
     /// Position of the original write. Salvage keeps the later of two writes.
-    pub since: Since,
+    pub since: StreamPosition,
 }
 
 crate::record!(Stored);

@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::content::{MessageContent, with_content};
 use crate::change::{Change, Message, Reacted, Revised};
-use crate::command::{Ack, MessageNotes, message_id};
+use crate::command::{Ack, MessageAnnotations, message_id};
 use crate::ids::Durability;
 use crate::message::Revision;
 
@@ -114,7 +114,7 @@ impl MessagePayload {
     #[must_use]
     pub fn new(change: &Change, message: &Message) -> Self {
         let Change { conversation, ver, epoch, ts_ms, .. } = change;
-        let Message { seq, sender, device, draft, recovered, revision, reply_no: _, later: _ } =
+        let Message { seq, sender, device, draft, recovered, revision, reply_no: _, unknown: _ } =
             message;
         let device = device.as_ref().filter(|_| !sender.is_hook());
         let deletion = revision.as_ref().filter(|revision| revision.deleted);
@@ -143,8 +143,8 @@ impl MessagePayload {
     }
 
     /// Adds the reactions and thread counters that history pages include.
-    pub fn add_notes(&mut self, notes: MessageNotes) {
-        let MessageNotes { seq: _, reactions, thread_replies, thread_last_seq } = notes;
+    pub fn add_notes(&mut self, notes: MessageAnnotations) {
+        let MessageAnnotations { seq: _, reactions, thread_replies, thread_last_seq } = notes;
         let entry = |reaction: crate::command::Reaction| ReactionEntry {
             emoji: reaction.emoji.to_string(),
             count: reaction.count,

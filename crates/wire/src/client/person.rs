@@ -4,7 +4,7 @@ use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize};
 use smol_str::SmolStr;
 
-use crate::command::{PersonView, Private};
+use crate::command::{PersonView, PrivateData};
 use crate::ids::UserId;
 use crate::person::{
     ConversationSettings, ConversationSettingsChange, Notify, Profile, ProfileChange, PushPreview,
@@ -191,7 +191,7 @@ impl MePayload {
     /// missing.
     #[must_use]
     pub fn of(user: &UserId, person: &PersonView) -> Option<Self> {
-        let Private { settings, .. } = person.private.as_ref()?;
+        let PrivateData { settings, .. } = person.private.as_ref()?;
         Some(Self::new(user, &person.profile, settings))
     }
 }

@@ -450,13 +450,13 @@ impl RawEnvelope<'_> {
 /// mislead.
 fn without_position(error: &serde_json::Error) -> String {
     let text = error.to_string();
-    shortened(text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]))
+    truncate_middle(text.rfind(" at line ").map_or(text.as_str(), |end| &text[..end]))
 }
 
 /// Removes the middle of a long parser error. Parser errors quote the client's input, so this
 /// bounds the size of the response.
 #[must_use]
-pub fn shortened(text: &str) -> String {
+pub fn truncate_middle(text: &str) -> String {
     let count = text.chars().count();
     if count <= 2 * ERROR_END_CHARS {
         return text.to_owned();

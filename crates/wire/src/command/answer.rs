@@ -4,13 +4,13 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Home, Recorded, Role, Setting, Since, Stored};
+use crate::change::{Home, Recorded, Role, Setting, Stored, StreamPosition};
 use crate::code::ErrorCode;
 use crate::codec::{self, CodecError, Head, Numbered, Reader, Unknown, numbered, pack};
 use crate::ids::{ConversationId, Durability, Epoch, RegionId, UserId};
 use crate::receipt::MemberReceipts;
 
-use super::query::InboxPlace;
+use super::query::InboxCursor;
 use crate::person::{ConversationSettings, Profile, UserSettings};
 
 /// The position at which a message, or a change to one, was committed. Becomes `message.ack`.
@@ -84,7 +84,7 @@ pub struct MemberView {
 /// A conversation in a user's inbox.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct InboxLine {
+pub struct InboxItem {
     /// The conversation.
     pub conversation: ConversationId,
     /// The name of the group, if the conversation is one.
@@ -102,7 +102,7 @@ pub struct InboxLine {
     pub last_ts_ms: u64,
     /// Empty if heads were not requested.
     #[serde(default)]
-    pub glimpse: Glimpse,
+    pub preview: InboxPreview,
     /// The user's settings for the conversation.
     #[serde(default)]
     pub settings: ConversationSettings,
@@ -111,7 +111,7 @@ pub struct InboxLine {
 /// The preview data that an inbox shows for a conversation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Glimpse {
+pub struct InboxPreview {
     /// The latest message, or `None` if there are no messages.
     pub last: Option<LastMessage>,
     /// Number of unread messages that mention the user.
@@ -137,7 +137,7 @@ pub struct LastMessage {
 /// The reactions and thread counters of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct MessageNotes {
+pub struct MessageAnnotations {
     /// The `seq` of the message.
     pub seq: u64,
     /// The reactions, ordered by the bytes of the emoji.
@@ -167,20 +167,20 @@ pub struct PersonView {
     /// Visible to everyone in the tenant.
     pub profile: Profile,
     /// Present only for the user themselves.
-    pub private: Option<Private>,
+    pub private: Option<PrivateData>,
 }
 
 /// The data that only the user can see.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct Private {
+pub struct PrivateData {
     /// The user's privacy and notification settings.
     pub settings: UserSettings,
     /// The blocked users, ordered by id.
     pub blocked: Vec<UserId>,
     /// Position of the latest change to this data in the user stream.
     #[serde(default)]
-    pub since: Since,
+    pub since: StreamPosition,
 }
 
 /// The successful result of a command or query.
@@ -208,7 +208,7 @@ pub enum Answer {
         /// Whether more messages exist in the paging direction.
         has_more: bool,
         /// Reactions and thread counters, ordered by `seq`. Messages that have none are omitted.
-        notes: Vec<MessageNotes>,
+        notes: Vec<MessageAnnotations>,
     },
     /// Response to [`Query::Changes`](super::Query::Changes).
     Changes {
@@ -220,7 +220,7 @@ pub enum Answer {
     /// Response to [`Query::Inbox`](super::Query::Inbox).
     Inbox {
         /// Ordered by conversation id.
-        lines: Vec<InboxLine>,
+        lines: Vec<InboxItem>,
         /// The cursor for the next page.
         next: Option<ConversationId>,
         /// The `ver` of the user stream's latest change. Live delivery continues after it.
@@ -257,9 +257,9 @@ pub enum Answer {
     /// Response to [`Query::Recent`](super::Query::Recent).
     Recent {
         /// Most recently active first.
-        lines: Vec<InboxLine>,
+        lines: Vec<InboxItem>,
         /// The cursor for the next page.
-        next: Option<InboxPlace>,
+        next: Option<InboxCursor>,
     },
     /// Response to [`Query::ConversationCount`](super::Query::ConversationCount).
     ConversationCount(u32),
@@ -280,7 +280,7 @@ pub enum Answer {
     /// Response to [`UserCommand::Block`](super::UserCommand::Block).
     Blocked {
         /// Position of the change in the user stream. `None` if the state has never changed.
-        since: Option<Since>,
+        since: Option<StreamPosition>,
     },
     /// Response to [`UserCommand::Configure`](super::UserCommand::Configure): the complete new
     /// settings.
@@ -336,7 +336,7 @@ impl Numbered for Answer {
             }
             3 => {
                 let (messages, head_seq, head_ver, has_more) = fields.fields()?;
-                let notes = fields.later()?;
+                let notes = fields.optional()?;
                 Self::History { messages, head_seq, head_ver, has_more, notes }
             }
             4 => {
@@ -351,7 +351,7 @@ impl Numbered for Answer {
             7 => {
                 let (head_ver, head_seq, members) = fields.fields()?;
                 let (head_epoch, pair, head_ts_ms) =
-                    (fields.later()?, fields.later()?, fields.later()?);
+                    (fields.optional()?, fields.optional()?, fields.optional()?);
                 Self::Watching { head_ver, head_seq, members, head_epoch, pair, head_ts_ms }
             }
             8 => Self::Moving(fields.fields()?),
@@ -437,6 +437,6 @@ impl Refusal {
     }
 }
 
-crate::record!(Glimpse, LastMessage);
-crate::record!(Ack, View, MemberView, InboxLine, MessageNotes, Reaction, Delivery, Refusal);
-crate::record!(PersonView, Private);
+crate::record!(InboxPreview, LastMessage);
+crate::record!(Ack, View, MemberView, InboxItem, MessageAnnotations, Reaction, Delivery, Refusal);
+crate::record!(PersonView, PrivateData);

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 use smol_str::SmolStr;
 
-use crate::change::{Activity, Since};
+use crate::change::{Activity, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ClientMsgId, ConversationId, ShardId, UserId};
 use crate::message::Draft;
@@ -47,7 +47,7 @@ pub enum MeshCommand {
         active: bool,
         /// See [`crate::change::Blocked`]. A note with an earlier position than the last one is
         /// ignored.
-        since: Since,
+        since: StreamPosition,
     },
     /// From a user stream to the directory for the initial letter of the user's new or previous
     /// name.
@@ -57,7 +57,7 @@ pub enum MeshCommand {
         /// The display name.
         display_name: SmolStr,
         /// A note with an earlier position than the last one is ignored.
-        since: Since,
+        since: StreamPosition,
     },
     /// To a registry or the actor's user stream: writes or deletes a table entry.
     Write(TableWrite),

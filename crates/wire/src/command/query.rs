@@ -44,7 +44,7 @@ pub enum Query {
     /// The actor's conversations, most recently active first. Sent to the actor's user stream.
     Recent {
         /// The cursor, or `None` for the first page.
-        after: Option<InboxPlace>,
+        after: Option<InboxCursor>,
         /// Maximum number of results.
         limit: u16,
     },
@@ -74,7 +74,7 @@ pub enum Query {
     },
     /// Users whose name or id has a prefix. Sent to the directory for the prefix's first letter.
     People {
-        /// The non-empty, [case-folded](crate::person::folded) prefix.
+        /// The non-empty, [case-folded](crate::person::fold_case) prefix.
         begins: SmolStr,
         /// Maximum number of results.
         limit: u16,
@@ -96,7 +96,7 @@ pub enum Query {
 /// applied when the first page was read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct InboxPlace {
+pub struct InboxCursor {
     /// The snapshot time in Unix milliseconds: when the first page was read, or the most recent
     /// activity at that point if that is equivalent. Later activity does not affect the order.
     pub as_of_ms: u64,
@@ -109,7 +109,7 @@ pub struct InboxPlace {
     pub is_pinned: bool,
 }
 
-crate::record!(InboxPlace);
+crate::record!(InboxCursor);
 
 impl Numbered for Query {
     fn pack(&self, out: &mut Vec<u8>) -> Head {
@@ -137,7 +137,7 @@ impl Numbered for Query {
         Ok(Some(match kind {
             1 => {
                 let (before, after, limit) = fields.fields()?;
-                let notes = fields.later()?;
+                let notes = fields.optional()?;
                 Self::History { before, after, limit, notes }
             }
             2 => {

@@ -2,7 +2,7 @@
 
 use smol_str::SmolStr;
 
-use crate::change::{Role, Setting, Since};
+use crate::change::{Role, Setting, StreamPosition};
 use crate::codec::{CodecError, Head, Reader, pack, pack_record};
 use crate::ids::{ClientMsgId, ConversationId, InviteKey, UserId};
 use crate::message::Draft;
@@ -86,7 +86,7 @@ pub enum UserCommand {
         active: bool,
         /// For the direct conversation, the position that the user stream returned. The user stream
         /// ignores it.
-        since: Option<Since>,
+        since: Option<StreamPosition>,
     },
     /// To the user stream: changes the user's settings for one conversation.
     Configure {

@@ -7,7 +7,7 @@ use crate::change::Home;
 use crate::codec::{CodecError, Head, Numbered, Reader, Unknown, numbered, pack, write};
 use crate::command::{Answer, Delivery, Refusal};
 use crate::ids::{ConversationId, NodeId};
-use crate::signal::Signalled;
+use crate::signal::SignalDelivery;
 
 /// A frame from the owner of a shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub enum FromOwner {
         placement: Home,
     },
     /// A signal in a watched conversation.
-    Signal(Signalled),
+    Signal(SignalDelivery),
     /// The last frame of the stream.
     End(StreamEnd),
     /// The owner received a frame of a kind that it does not recognize.

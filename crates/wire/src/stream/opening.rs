@@ -73,7 +73,7 @@ pub enum Notice {
     /// The sender's healthy links: each peer and its measured round-trip time in microseconds.
     Links(Vec<(NodeId, u32)>),
     /// Digests of the sender's current world file.
-    World(WorldClaim),
+    World(WorldDigests),
     /// The sender's wall clock, in Unix milliseconds.
     Clock(u64),
     /// A notice from a newer node.
@@ -83,7 +83,7 @@ pub enum Notice {
 /// Digests of the world file that a node runs with.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
-pub struct WorldClaim {
+pub struct WorldDigests {
     /// Digest of the whole world. A mismatch is only reported, because a new world is rolled out
     /// one node at a time.
     pub digest: u64,
@@ -91,7 +91,7 @@ pub struct WorldClaim {
     pub founding: Vec<(ZoneId, u64)>,
 }
 
-crate::record!(WorldClaim);
+crate::record!(WorldDigests);
 
 /// A node's introduction on a new link.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -112,7 +112,7 @@ pub struct Hello {
     /// The most recent connection to the receiver that the sender knows was lost.
     pub lost: Option<u64>,
     /// Digests of the node's world file.
-    pub world: WorldClaim,
+    pub world: WorldDigests,
 }
 
 crate::record!(Hello);

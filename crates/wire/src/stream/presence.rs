@@ -16,7 +16,7 @@ pub const PRESENCE_BLOCKS_PER_FRAME: usize = 20_000;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ToPresenceHub {
     /// Reports users who have gained or lost sessions at the sending edge.
-    Tell {
+    Update {
         /// The users and their current presence.
         users: Vec<(TenantUser, Presence)>,
         /// If set, users that have not been reported on this stream have no session at the sender.
@@ -68,7 +68,7 @@ frame!(FromPresenceHub);
 impl Numbered for ToPresenceHub {
     fn pack(&self, out: &mut Vec<u8>) -> Head {
         match self {
-            Self::Tell { users, is_all, privacy } => pack(140, &(users, is_all, privacy), out),
+            Self::Update { users, is_all, privacy } => pack(140, &(users, is_all, privacy), out),
             Self::Watch { users } => pack(141, users, out),
             Self::Unwatch { users } => pack(142, users, out),
             Self::Unsupported { kind } => pack(UNSUPPORTED, kind, out),
@@ -80,8 +80,8 @@ impl Numbered for ToPresenceHub {
         Ok(Some(match kind {
             140 => {
                 let (users, is_all) = fields.fields()?;
-                let privacy = fields.later()?;
-                Self::Tell { users, is_all, privacy }
+                let privacy = fields.optional()?;
+                Self::Update { users, is_all, privacy }
             }
             141 => Self::Watch { users: fields.fields()? },
             142 => Self::Unwatch { users: fields.fields()? },
@@ -106,7 +106,7 @@ impl Numbered for FromPresenceHub {
 
     fn unpack(kind: u16, fields: &mut Reader<'_>) -> Result<Option<Self>, CodecError> {
         Ok(Some(match kind {
-            143 => Self::Changed { users: fields.fields()?, privacy: fields.later()? },
+            143 => Self::Changed { users: fields.fields()?, privacy: fields.optional()? },
             UNSUPPORTED => Self::Unsupported { kind: fields.fields()? },
             _ => return Ok(None),
         }))

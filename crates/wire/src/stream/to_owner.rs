@@ -116,7 +116,7 @@ impl Numbered for ToOwner {
             }
             3 => {
                 let (rid, conversation, after_ver, users) = fields.fields()?;
-                let (after_epoch, relayed) = (fields.later()?, fields.later()?);
+                let (after_epoch, relayed) = (fields.optional()?, fields.optional()?);
                 Self::Watch { rid, conversation, after_ver, users, after_epoch, relayed }
             }
             4 => Self::Unwatch { conversation: fields.fields()? },

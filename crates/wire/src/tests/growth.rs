@@ -113,8 +113,8 @@ fn records_tolerate_fields_from_newer_versions() {
     record_grows(&samples::view());
     record_grows(&samples::member());
     record_grows(&samples::line());
-    record_grows(&samples::glimpse());
-    record_grows(&samples::glimpse().last.unwrap());
+    record_grows(&samples::inbox_preview());
+    record_grows(&samples::inbox_preview().last.unwrap());
     record_grows(&samples::place());
     record_grows(&samples::delivery());
     record_grows(&samples::refusal());
@@ -224,13 +224,13 @@ fn unknown_draft_fields_are_preserved_in_the_log() {
     fields.push(0);
     fields.extend(later());
     let draft = Draft::read_fields(&fields).unwrap();
-    assert_eq!(draft.later.bytes(), later());
-    assert_eq!(Draft { later: Default::default(), ..draft.clone() }, samples::draft());
+    assert_eq!(draft.unknown.bytes(), later());
+    assert_eq!(Draft { unknown: Default::default(), ..draft.clone() }, samples::draft());
     let message = Message { draft, recovered: true, ..samples::message() };
     let change = samples::change(Event::Message(message.clone()));
     let read = Change::from_bytes(&change.to_bytes()).unwrap();
     assert_eq!(read.event.message(), Some(&message));
-    assert_eq!(read.event.message().unwrap().draft.later.bytes(), later());
+    assert_eq!(read.event.message().unwrap().draft.unknown.bytes(), later());
 }
 
 #[test]

@@ -7,7 +7,7 @@ use super::growth::{numbered_grows, record_grows};
 use super::samples;
 use crate::codec::CodecError;
 use crate::ids::{NodeId, ZoneId};
-use crate::stream::{Hello, Notice, Purpose, REPORTED_LINKS_MAX, StreamHeader, WorldClaim};
+use crate::stream::{Hello, Notice, Purpose, REPORTED_LINKS_MAX, StreamHeader, WorldDigests};
 use crate::version::{Feature, Features};
 
 fn node(name: &str) -> NodeId {
@@ -53,8 +53,8 @@ fn hello() -> Hello {
     }
 }
 
-fn world() -> WorldClaim {
-    WorldClaim { digest: 0x1234_5678_9abc_def0, founding: vec![(ZoneId(1), 5), (ZoneId(2), 6)] }
+fn world() -> WorldDigests {
+    WorldDigests { digest: 0x1234_5678_9abc_def0, founding: vec![(ZoneId(1), 5), (ZoneId(2), 6)] }
 }
 
 fn notices() -> Vec<(&'static str, Notice)> {

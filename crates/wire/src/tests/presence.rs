@@ -3,7 +3,7 @@
 use super::golden::check;
 use super::growth::numbered_grows;
 use super::samples;
-use crate::change::Since;
+use crate::change::StreamPosition;
 use crate::ids::{Epoch, TenantId, UserId};
 use crate::presence::{Presence, Privacy, TenantUser};
 use crate::stream::{FromPresenceHub, ToPresenceHub};
@@ -13,14 +13,14 @@ fn ann() -> TenantUser {
 }
 
 fn privacy() -> Privacy {
-    let since = Since { epoch: Epoch(2), ver: 9 };
+    let since = StreamPosition { epoch: Epoch(2), ver: 9 };
     Privacy { since, hides_last_seen: true, blocked: vec![300] }
 }
 
 fn asked() -> Vec<(&'static str, ToPresenceHub)> {
     let users = vec![(ann(), Presence::Dnd), (ann(), Presence::Offline { last_seen_ms: 300 })];
     vec![
-        ("tell", ToPresenceHub::Tell { users, is_all: true, privacy: vec![(1, privacy())] }),
+        ("tell", ToPresenceHub::Update { users, is_all: true, privacy: vec![(1, privacy())] }),
         ("watch", ToPresenceHub::Watch { users: vec![(200, ann())] }),
         ("unwatch", ToPresenceHub::Unwatch { users: vec![200] }),
         ("unsupported", ToPresenceHub::Unsupported { kind: 99 }),

@@ -5,12 +5,12 @@ use bytes::Bytes;
 use crate::change::{
     Active, Activity, Blocked, Change, Configured, Created, Event, Home, Invite, InvitesChanged,
     JoinPolicy, Joined, Left, Listed, MembersChanged, MovedIn, MovedOut, Pinned, PostPolicy,
-    ProfileChanged, Reacted, Revised, Role, Setting, SettingsChanged, Since, Tenure,
+    ProfileChanged, Reacted, Revised, Role, Setting, SettingsChanged, StreamPosition, Tenure,
 };
 use crate::codec::Unknown;
 use crate::command::{
-    Ack, Actor, Amendment, Answer, Delivery, Glimpse, InboxLine, InboxPlace, LastMessage,
-    MemberView, MeshCommand, MessageNotes, PersonView, Private, Query, Reaction, Refusal,
+    Ack, Actor, Amendment, Answer, Delivery, InboxCursor, InboxItem, InboxPreview, LastMessage,
+    MemberView, MeshCommand, MessageAnnotations, PersonView, PrivateData, Query, Reaction, Refusal,
     UserCommand, View,
 };
 use crate::ids::{
@@ -23,7 +23,7 @@ use crate::person::{
     UserSettings,
 };
 use crate::receipt::{MemberReceipts, Receipt};
-use crate::signal::{Signal, Signalled};
+use crate::signal::{Signal, SignalDelivery};
 use crate::stream::{FromOwner, NodeReply, NodeRequest, StreamEnd, ToOwner};
 use crate::{ErrorCode, command::Command};
 
@@ -57,7 +57,7 @@ pub(super) fn message() -> Message {
         recovered: false,
         reply_no: None,
         revision: None,
-        later: Default::default(),
+        unknown: Default::default(),
     }
 }
 
@@ -113,7 +113,7 @@ pub(super) fn draft() -> Draft {
         mentions: vec![user("bob")],
         meta: Some(r#"{"b":1,"a":2}"#.into()),
         attachments: Vec::new(),
-        later: Default::default(),
+        unknown: Default::default(),
     }
 }
 
@@ -226,8 +226,8 @@ pub(super) fn configured() -> Configured {
     Configured { conversation: conversation(), settings: wishes(), since: since() }
 }
 
-fn since() -> Since {
-    Since { epoch: Epoch(2), ver: 9 }
+fn since() -> StreamPosition {
+    StreamPosition { epoch: Epoch(2), ver: 9 }
 }
 
 pub(super) fn wishes() -> ConversationSettings {
@@ -247,7 +247,7 @@ pub(super) fn person() -> PersonView {
     let display_name = "Ann".into();
     let profile = Profile { display_name, avatar_media_id: "m-1".into(), status_text: "".into() };
     let settings = UserSettings { push_preview: PushPreview::Sender, ..Default::default() };
-    let private = Private { settings, blocked: vec![user("bob")], since: since() };
+    let private = PrivateData { settings, blocked: vec![user("bob")], since: since() };
     PersonView { profile, private: Some(private) }
 }
 
@@ -396,8 +396,8 @@ pub(super) fn view() -> View {
     }
 }
 
-pub(super) fn line() -> InboxLine {
-    InboxLine {
+pub(super) fn line() -> InboxItem {
+    InboxItem {
         conversation: conversation(),
         name: Some("tea".into()),
         at_ver: 3,
@@ -405,18 +405,18 @@ pub(super) fn line() -> InboxLine {
         head_seq: 12,
         read_seq: 10,
         last_ts_ms: 300,
-        glimpse: glimpse(),
+        preview: inbox_preview(),
         settings: wishes(),
     }
 }
 
-pub(super) fn glimpse() -> Glimpse {
+pub(super) fn inbox_preview() -> InboxPreview {
     let last = LastMessage { seq: 12, sender: user("bob"), preview: "hi".into(), ts_ms: 300 };
-    Glimpse { last: Some(last), mentions: 1, counterpart: Some(user("bob")) }
+    InboxPreview { last: Some(last), mentions: 1, counterpart: Some(user("bob")) }
 }
 
-pub(super) fn place() -> InboxPlace {
-    InboxPlace { as_of_ms: 900, active_ms: 300, conversation: conversation(), is_pinned: true }
+pub(super) fn place() -> InboxCursor {
+    InboxCursor { as_of_ms: 900, active_ms: 300, conversation: conversation(), is_pinned: true }
 }
 
 pub(super) fn delivery() -> Delivery {
@@ -428,9 +428,9 @@ pub(super) fn refusal() -> Refusal {
     Refusal { retry_after_ms: Some(500), ..Refusal::new(ErrorCode::Overloaded, "too much") }
 }
 
-pub(super) fn notes() -> MessageNotes {
+pub(super) fn notes() -> MessageAnnotations {
     let reactions = vec![Reaction { emoji: "👍".into(), count: 2, me: true }];
-    MessageNotes { seq: 8, reactions, thread_replies: 1, thread_last_seq: 9 }
+    MessageAnnotations { seq: 8, reactions, thread_replies: 1, thread_last_seq: 9 }
 }
 
 pub(super) fn receipt() -> Receipt {
@@ -517,8 +517,8 @@ fn read() -> Signal {
     Signal::Receipt { read: true, seq: 8, private: false }
 }
 
-pub(super) fn signalled() -> Signalled {
-    Signalled { conversation: conversation(), user: user("ann"), signal: typing() }
+pub(super) fn signalled() -> SignalDelivery {
+    SignalDelivery { conversation: conversation(), user: user("ann"), signal: typing() }
 }
 
 pub(super) fn ends() -> Vec<(&'static str, StreamEnd)> {

@@ -3,7 +3,7 @@
 use super::golden::check;
 use super::growth::{numbered_grows, record_grows};
 use super::samples;
-use crate::change::{Event, Since, Stored};
+use crate::change::{Event, Stored, StreamPosition};
 use crate::codec::to_frame;
 use crate::command::{Answer, Command, MeshCommand, Query, Refusal, TableWrite};
 use crate::service::{CallHead, Caller, locate, locator};
@@ -42,7 +42,7 @@ fn table_encoding_is_stable_and_extensible() {
         key,
         value,
         etag,
-        since: Since::default(),
+        since: StreamPosition::default(),
     };
     record_grows(&write);
     record_grows(&stored);

@@ -1,5 +1,5 @@
 use proptest::prelude::*;
-use wire::change::{Configured, Joined, Since};
+use wire::change::{Configured, Joined, StreamPosition};
 use wire::person::ConversationSettings;
 use wire::{ConversationKind, Durability, RegionId, ShardId, ZoneId};
 
@@ -48,10 +48,10 @@ impl Chats {
     /// Reads a page; the stream learns what the search has learned.
     fn page(
         &mut self,
-        after: Option<InboxPlace>,
+        after: Option<InboxCursor>,
         limit: usize,
         now_ms: u64,
-    ) -> (Vec<InboxLine>, Option<InboxPlace>) {
+    ) -> (Vec<InboxItem>, Option<InboxCursor>) {
         let mut search = Search::new(self.inbox.clone(), after, limit);
         loop {
             let wanted = search.wanted();
@@ -73,7 +73,7 @@ impl Chats {
 
     fn pin(&mut self, conversation: ConversationId) {
         let settings = ConversationSettings { pinned: true, ..ConversationSettings::default() };
-        let configured = Configured { conversation, settings, since: Since::default() };
+        let configured = Configured { conversation, settings, since: StreamPosition::default() };
         Arc::make_mut(&mut self.inbox).configure(&configured);
     }
 
@@ -91,7 +91,7 @@ impl Chats {
     }
 }
 
-fn ids(lines: &[InboxLine]) -> Vec<ConversationId> {
+fn ids(lines: &[InboxItem]) -> Vec<ConversationId> {
     lines.iter().map(|line| line.conversation).collect()
 }
 

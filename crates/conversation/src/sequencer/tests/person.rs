@@ -1,6 +1,6 @@
 //! What a user says of themself and wants, and whom they block.
 
-use wire::change::{Blocked, Joined, Since};
+use wire::change::{Blocked, Joined, StreamPosition};
 use wire::command::Amendment;
 use wire::limits::{BLOCKS, DISPLAY_NAME_BYTES, PINNED_CONVERSATIONS};
 use wire::person::{ConversationSettings, ConversationSettingsChange, ProfileChange};
@@ -25,7 +25,7 @@ fn block(other: &str, active: bool) -> UserCommand {
 }
 
 fn note(other: &str, active: bool, epoch: u64, ver: u64) -> MeshCommand {
-    let since = Since { epoch: Epoch(epoch), ver };
+    let since = StreamPosition { epoch: Epoch(epoch), ver };
     MeshCommand::NoteBlocked { user: user(other), active, since }
 }
 
@@ -69,7 +69,7 @@ fn a_profile_founds_its_users_stream_and_the_same_again_changes_nothing() {
     };
     assert!(matches!(changes[0].event, Event::Created(_)));
     let Event::ProfileChanged(changed) = &changes[1].event else { panic!("{changes:?}") };
-    assert_eq!(changed.since, Since { epoch: Epoch(1), ver: 2 });
+    assert_eq!(changed.since, StreamPosition { epoch: Epoch(1), ver: 2 });
     assert_eq!(run(&mut stream, "ann", named("Ann")), Decision::Already(Outcome::Person));
     assert_eq!(code(run(&mut stream, "bob", named("Bob"))), ErrorCode::NotFound);
     assert_eq!(stream.person().profile().display_name, "Ann");
@@ -87,7 +87,7 @@ fn a_profile_founds_its_users_stream_and_the_same_again_changes_nothing() {
 fn a_block_is_kept_with_the_place_where_it_was_said() {
     let mut stream = stream();
     run(&mut stream, "ann", named("Ann"));
-    let since = Since { epoch: Epoch(1), ver: 3 };
+    let since = StreamPosition { epoch: Epoch(1), ver: 3 };
     let Decision::Commit(changes) = run(&mut stream, "ann", block("bob", true)) else {
         panic!("not committed")
     };
@@ -151,7 +151,7 @@ fn a_late_note_of_a_block_changes_nothing_even_after_a_region_was_lost() {
 #[test]
 fn a_stranded_block_comes_back_unless_the_user_has_said_something_later() {
     let stranded = |ver, active| {
-        let since = Since { epoch: Epoch(1), ver };
+        let since = StreamPosition { epoch: Epoch(1), ver };
         let event = Event::Blocked(Blocked { by: user("ann"), user: user("bob"), active, since });
         Change { conversation: stream().id(), ver, epoch: Epoch(1), ts_ms: NOW, event }
     };

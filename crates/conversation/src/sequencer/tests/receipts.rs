@@ -61,7 +61,7 @@ fn under_a_block_neither_of_the_two_hears_how_far_the_other_is() {
     let mut direct = Conversation::empty(id(ConversationKind::Direct, key));
     run(&mut direct, "ann", UserCommand::OpenDirect { with: user("bob") });
     assert!(direct.shares_signals());
-    let since = Since { ver: 1, ..Since::default() };
+    let since = StreamPosition { ver: 1, ..StreamPosition::default() };
     run(&mut direct, "ann", MeshCommand::NoteBlocked { user: user("bob"), active: true, since });
     for name in ["ann", "bob"] {
         assert_eq!(say(&mut direct, &actor(name), false, 1), None);

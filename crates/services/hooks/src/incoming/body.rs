@@ -3,7 +3,7 @@
 use serde::Deserialize;
 use serde_json::Value;
 use wire::ClientMsgId;
-use wire::client::request::shortened;
+use wire::client::request::truncate_middle;
 use wire::command::Refusal;
 
 use super::slack;
@@ -37,7 +37,8 @@ impl Post {
         let is_json = body.trim_ascii_start().starts_with(b"{");
         let form = if is_json { None } else { serde_urlencoded::from_bytes::<Form>(body).ok() };
         let json = form.as_ref().map_or(body, |form| form.payload.as_bytes());
-        let unreadable = |error| bad_request(format!("body: {}", shortened(&format!("{error}"))));
+        let unreadable =
+            |error| bad_request(format!("body: {}", truncate_middle(&format!("{error}"))));
         let value: Value = serde_json::from_slice(json).map_err(unreadable)?;
         let is_foreign = value.get("body").is_none();
         let Native { body: text, client_msg_id, username } = if is_foreign {

@@ -146,7 +146,7 @@ fn error_messages_are_specific_and_bounded() {
     assert!(message.starts_with("payload: invalid type: string \"éé"), "{message}");
     assert!(message.ends_with("éé at line 1\", expected struct SyncPayload"), "{message}");
     assert!(message.chars().count() < 250, "{message}");
-    assert_eq!(shortened("short"), "short");
+    assert_eq!(truncate_middle("short"), "short");
 }
 
 #[test]
