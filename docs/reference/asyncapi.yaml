@@ -1,21 +1,18 @@
-# The live stream of an edge, as it is built. `cargo test -p hearth-stories --test tidy` compares this file with the code,
-# both ways: every type of frame, every field, every example. The schemas bear the names of the Rust types in
-# `crates/wire/src/client/`; what HTTP has too stands in `openapi.yaml`.
+# The messages are written by hand, and tests/tidy compares them with the frame parsers.
+# The schemas at the end are generated from the Rust types by tests/api. Those shared with HTTP are in openapi.yaml.
 asyncapi: 3.0.0
 info:
   title: Hearth
   version: 1.0.0
   license:
     name: Apache-2.0
-  description: |
-    One JSON object per WebSocket text frame, at most 64 KiB. The server speaks first, with `hello`. `protocol.md` tells
-    the story.
+  description: Each WebSocket text frame contains one JSON object of at most 64 KiB. The server sends `hello` first. `protocol.md` explains the protocol, and `errors.md` lists the error and close codes.
 defaultContentType: application/json
 servers:
   edge:
     host: 127.0.0.1:8080
     protocol: ws
-    description: Any edge of the mesh that may serve the tenant's zone.
+    description: Any edge that is allowed to serve the tenant's zone.
     security:
       - $ref: "#/components/securitySchemes/token"
 channels:
@@ -63,10 +60,10 @@ channels:
       token.renew: { $ref: "#/components/messages/token.renew" }
       ping: { $ref: "#/components/messages/ping" }
 operations:
-  tell:
+  sendToClient:
     action: send
     channel: { $ref: "#/channels/stream" }
-    summary: What an edge sends to a client.
+    summary: Frames that an edge sends to a client.
     messages:
       - $ref: "#/channels/stream/messages/hello"
       - $ref: "#/channels/stream/messages/message.ack"
@@ -90,10 +87,10 @@ operations:
       - $ref: "#/channels/stream/messages/error"
       - $ref: "#/channels/stream/messages/pong"
       - $ref: "#/channels/stream/messages/token.renewed"
-  hear:
+  receiveFromClient:
     action: receive
     channel: { $ref: "#/channels/stream" }
-    summary: What a client sends to an edge.
+    summary: Frames that a client sends to an edge.
     messages:
       - $ref: "#/channels/stream/messages/message.send"
       - $ref: "#/channels/stream/messages/message.edit"
@@ -114,11 +111,11 @@ components:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: A stream token or an identity token; from browsers as the subprotocol `hearth.token.<jwt>` beside `hearth.v1`.
+      description: A stream token or an identity token. Browsers send it as the subprotocol `hearth.token.<jwt>`, together with `hearth.v1`.
   messages:
     hello:
       name: hello
-      summary: Always first.
+      summary: The first frame of every session.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -127,7 +124,7 @@ components:
               payload: { $ref: "#/components/schemas/Hello" }
     message.ack:
       name: message.ack
-      summary: The message, or the change of one, is durable. The envelope repeats client_msg_id, and the id of the frame as re.
+      summary: A message, or a change to one, is durable. The envelope echoes the request's `client_msg_id`, and its `id` as `re`.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -136,7 +133,7 @@ components:
               payload: { $ref: "./openapi.yaml#/components/schemas/AckPayload" }
     message.new:
       name: message.new
-      summary: A message of a conversation of the user, in the order of seq; their own too.
+      summary: A new message in one of the user's conversations, including their own. Delivered in `seq` order.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -145,7 +142,7 @@ components:
               payload: { $ref: "./openapi.yaml#/components/schemas/MessagePayload" }
     message.edited:
       name: message.edited
-      summary: A message says something else now.
+      summary: A message was edited.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -154,7 +151,7 @@ components:
               payload: { $ref: "#/components/schemas/EditedPayload" }
     message.deleted:
       name: message.deleted
-      summary: A message has no content any more.
+      summary: A message was deleted.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -163,7 +160,7 @@ components:
               payload: { $ref: "#/components/schemas/DeletedPayload" }
     reaction:
       name: reaction
-      summary: A user reacts to a message, or no longer does.
+      summary: A reaction was added or removed.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -172,7 +169,7 @@ components:
               payload: { $ref: "#/components/schemas/ReactionPayload" }
     conversation.joined:
       name: conversation.joined
-      summary: The user is now a member of this conversation.
+      summary: The user joined a conversation.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -181,7 +178,7 @@ components:
               payload: { $ref: "#/components/schemas/JoinedPayload" }
     conversation.left:
       name: conversation.left
-      summary: The user is no longer a member of this conversation.
+      summary: The user left or was removed from a conversation.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -190,7 +187,7 @@ components:
               payload: { $ref: "#/components/schemas/LeftPayload" }
     conversation.updated:
       name: conversation.updated
-      summary: Members came, went, or have another role; the group has another name, topic or rules; messages are pinned; or the conversation has another home.
+      summary: A conversation's members, roles, settings, pins or home region changed.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -199,7 +196,7 @@ components:
               payload: { $ref: "#/components/schemas/UpdatedPayload" }
     conversation.settings:
       name: conversation.settings
-      summary: The user wants something else of this conversation, said from any of their devices.
+      summary: The user changed their settings for a conversation on one of their devices.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -208,7 +205,7 @@ components:
               payload: { $ref: "./openapi.yaml#/components/schemas/ConversationSettingsPayload" }
     user.updated:
       name: user.updated
-      summary: The user's own profile or settings are others.
+      summary: The user's own profile or settings changed.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -217,7 +214,7 @@ components:
               payload: { $ref: "./openapi.yaml#/components/schemas/MePayload" }
     user.blocked:
       name: user.blocked
-      summary: The user blocks another, or no longer does.
+      summary: The user blocked or unblocked another user.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -226,7 +223,7 @@ components:
               payload: { $ref: "#/components/schemas/BlockedPayload" }
     typing:
       name: typing
-      summary: A user writes, or has stopped. Not every one arrives.
+      summary: A member started or stopped typing. Delivery is best effort.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -235,7 +232,7 @@ components:
               payload: { $ref: "#/components/schemas/TypingPayload" }
     receipt:
       name: receipt
-      summary: A member has read all up to a message, or a device of theirs has got it. Of several the highest counts. Not every one arrives.
+      summary: A member read or received all messages up to a `seq`. The highest `seq` wins. Delivery is best effort.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -244,7 +241,7 @@ components:
               payload: { $ref: "#/components/schemas/ReceiptPayload" }
     presence:
       name: presence
-      summary: How a user is, over all their devices.
+      summary: A watched user's presence, aggregated over all their devices.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -253,7 +250,7 @@ components:
               payload: { $ref: "#/components/schemas/PresencePayload" }
     behind:
       name: behind
-      summary: This session was slow. The messages of this range follow from history, in order, at its pace.
+      summary: The session fell behind. The messages in this range follow from history, in order and as fast as the client reads them.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -262,7 +259,7 @@ components:
               payload: { $ref: "#/components/schemas/BehindPayload" }
     sync.done:
       name: sync.done
-      summary: Everything that the sync asked for has been sent.
+      summary: Everything that `sync` requested has been sent.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -271,7 +268,7 @@ components:
               payload: { $ref: "#/components/schemas/SyncDonePayload" }
     sync.reset:
       name: sync.reset
-      summary: "More than 1,000 changes are missing: read the pages that you show over HTTP, and go on from this ver."
+      summary: More than 1,000 changes are missing. Reload the visible pages over HTTP and continue from this `ver`.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -280,7 +277,7 @@ components:
               payload: { $ref: "#/components/schemas/SyncResetPayload" }
     goaway:
       name: goaway
-      summary: This edge goes away. It closes with 1001.
+      summary: The edge is draining and will close the connection with code 1001.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -289,7 +286,7 @@ components:
               payload: { $ref: "#/components/schemas/GoawayPayload" }
     error:
       name: error
-      summary: A frame was refused. The envelope repeats re, conversation_id and client_msg_id where the frame had them.
+      summary: A frame was rejected. The envelope echoes its `id` (as `re`), `conversation_id` and `client_msg_id`, if present.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -298,7 +295,7 @@ components:
               payload: { $ref: "#/components/schemas/ErrorPayload" }
     pong:
       name: pong
-      summary: The answer to ping.
+      summary: The response to `ping`.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -307,7 +304,7 @@ components:
               payload: { $ref: "#/components/schemas/PongPayload" }
     token.renewed:
       name: token.renewed
-      summary: The session goes on with the new token.
+      summary: The session continues with the new token.
       payload:
         allOf:
           - $ref: "#/components/schemas/Envelope"
@@ -316,7 +313,7 @@ components:
               payload: { $ref: "#/components/schemas/TokenRenewedPayload" }
     message.send:
       name: message.send
-      summary: A message. conversation_id and client_msg_id stand in the envelope, and both are required.
+      summary: Sends a message. The envelope must contain `conversation_id` and `client_msg_id`.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -326,7 +323,7 @@ components:
               payload: { $ref: "#/components/schemas/MessageContent" }
     message.edit:
       name: message.edit
-      summary: Change what a message of the user says.
+      summary: Edits one of the user's messages.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -336,7 +333,7 @@ components:
               payload: { $ref: "#/components/schemas/EditPayload" }
     message.delete:
       name: message.delete
-      summary: "Delete a message: its author, admins and owners may."
+      summary: Deletes a message. Allowed for its author, admins and owners.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -346,7 +343,7 @@ components:
               payload: { $ref: "#/components/schemas/DeletePayload" }
     reaction.set:
       name: reaction.set
-      summary: React to a message, or take the reaction back.
+      summary: Adds or removes a reaction.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -356,7 +353,7 @@ components:
               payload: { $ref: "#/components/schemas/ReactPayload" }
     typing.send:
       name: typing.send
-      summary: The user writes, or has stopped. Not answered.
+      summary: Reports that the user started or stopped typing. There is no response.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -366,7 +363,7 @@ components:
               payload: { $ref: "#/components/schemas/TypingSendPayload" }
     receipt.send:
       name: receipt.send
-      summary: The user has read all up to a message, or this device has got it. Not answered.
+      summary: Reports that the user read, or this device received, all messages up to a `seq`. There is no response.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -376,7 +373,7 @@ components:
               payload: { $ref: "#/components/schemas/ReceiptSendPayload" }
     presence.set:
       name: presence.set
-      summary: How others see the user from this device on. Not answered.
+      summary: Sets the presence of this device. There is no response.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -386,7 +383,7 @@ components:
               payload: { $ref: "#/components/schemas/PresenceSetPayload" }
     presence.watch:
       name: presence.watch
-      summary: Tell me how these users are. Answered by one presence for each, and one on every change.
+      summary: Subscribes to the presence of users. The server sends one `presence` frame per user, and another on every change.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -396,7 +393,7 @@ components:
               payload: { $ref: "#/components/schemas/PresenceWatchPayload" }
     presence.unwatch:
       name: presence.unwatch
-      summary: Tell me no more of these users. Not answered.
+      summary: Unsubscribes from the presence of users. There is no response.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -406,7 +403,7 @@ components:
               payload: { $ref: "#/components/schemas/PresenceWatchPayload" }
     sync:
       name: sync
-      summary: Send what came after these places, in order, then sync.done.
+      summary: Requests everything after the given positions, in order, followed by `sync.done`.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -416,7 +413,7 @@ components:
               payload: { $ref: "#/components/schemas/SyncPayload" }
     resume:
       name: resume
-      summary: "Take the place of an earlier session, at any edge: it is ended, and what is missing comes as for a sync. Only as the first frame."
+      summary: Replaces an earlier session at any edge. That session is closed, and missed changes are sent as for `sync`. Valid only as the first frame.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -426,7 +423,7 @@ components:
               payload: { $ref: "#/components/schemas/ResumePayload" }
     token.renew:
       name: token.renew
-      summary: Let the session outlive the token that it came from.
+      summary: Extends the session with a new token.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
@@ -436,426 +433,399 @@ components:
               payload: { $ref: "#/components/schemas/RenewTokenPayload" }
     ping:
       name: ping
-      summary: Are you there? Also a sign of life.
+      summary: Requests a `pong`. Also counts as a heartbeat.
       payload:
         allOf:
           - $ref: "#/components/schemas/ClientEnvelope"
           - properties:
               type: { const: ping }
   schemas:
-    Envelope:
-      type: object
-      description: Around every frame of a server.
-      required: [type, payload]
-      properties:
-        id: { type: string, description: "Of the event. For a change of a conversation the same at every edge." }
-        type: { type: string, description: What the payload is. Skip a frame of a type that you do not know. }
-        conversation_id: { type: string, description: Where. }
-        client_msg_id: { type: string, description: The sender's own name for the message that this answers. }
-        re: { type: string, description: The id of the client frame that this answers. }
-        payload: { description: By type. }
-      examples:
-        - { type: pong, re: "7", payload: { server_time_ms: 1767225600123 } }
-    ClientEnvelope:
-      type: object
-      description: Around every frame of a client.
-      required: [type]
-      properties:
-        id: { type: string, maxLength: 64, description: Repeated as `re` in whatever answers the frame. }
-        type: { type: string, description: What the frame asks. }
-        conversation_id: { type: string, description: Where. }
-        client_msg_id: { type: string, description: The sender's own name for the message. }
-        payload: { description: By type. }
-      examples:
-        - { id: "7", type: ping }
-    Hello:
-      type: object
-      required: [session_id, user_id, tenant, device_id, region, edge, server_time_ms, heartbeat_ms, resume, limits]
-      properties:
-        session_id: { type: string, description: Of this connection. }
-        user_id: { type: string, description: As the token says. }
-        tenant: { type: string, description: As the token says. }
-        device_id: { type: string, description: "As the token says, or drawn by the edge." }
-        region: { type: string, description: Of the edge. }
-        edge: { type: string, description: Which edge. }
-        server_time_ms: { type: integer, description: Milliseconds since 1970. }
-        heartbeat_ms: { type: integer, description: "Who is silent for twice as long is gone, client or server." }
-        resume: { type: string, description: "A ticket for `resume`, which comes later." }
-        limits: { $ref: "#/components/schemas/HelloLimits" }
-      examples:
-        - session_id: ses_1
-          user_id: alice
-          tenant: demo
-          device_id: phone-1
-          region: eu-west
-          edge: r1/edge/1
-          server_time_ms: 1767225600000
-          heartbeat_ms: 20000
-          resume: rsm_7kq2
-          limits: { frame_bytes: 65536, body_bytes: 16384 }
-    HelloLimits:
-      type: object
-      required: [frame_bytes, body_bytes]
-      properties:
-        frame_bytes: { type: integer, description: Largest text frame from a client. }
-        body_bytes: { type: integer, description: Largest body of a message. }
-      examples:
-        - { frame_bytes: 65536, body_bytes: 16384 }
-    JoinedPayload:
-      type: object
-      description: The conversation, and the user's place in it.
-      required: [conversation_id, kind, name, zone, home_region, acting_region, durability, epoch, ver, head_seq, member_count, role, joined_seq, topic, avatar_media_id, post_policy, join_policy, pins]
-      properties:
-        conversation_id: { $ref: "./openapi.yaml#/components/schemas/ConversationId" }
-        kind: { $ref: "./openapi.yaml#/components/schemas/ConversationKind" }
-        name: { type: [string, "null"], description: Null for a direct conversation. }
-        zone: { type: string, description: The residency zone in which it rests. }
-        home_region: { type: string, description: Where it lives. }
-        acting_region: { type: string, description: Where it is served now. }
-        durability: { $ref: "./openapi.yaml#/components/schemas/Durability" }
-        epoch: { type: integer, description: Of the change. }
-        ver: { type: integer, description: Number of the change. }
-        head_seq: { type: integer, description: Number of the last message; 0 when there is none. }
-        member_count: { type: integer, description: All its members. }
-        role: { $ref: "./openapi.yaml#/components/schemas/Role" }
-        joined_seq: { type: integer, description: The first seq that counts as unread for the user. }
-        topic: { type: [string, "null"], description: "What it is about; null: nothing is said." }
-        avatar_media_id: { type: [string, "null"], description: "Its picture; null: none." }
-        post_policy: { $ref: "./openapi.yaml#/components/schemas/PostPolicy" }
-        join_policy: { $ref: "./openapi.yaml#/components/schemas/JoinPolicy" }
-        pins: { type: array, items: { type: integer }, description: "Pinned messages, the one pinned last at the end." }
-      examples:
-        - conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          kind: group
-          name: lighthouse keepers
-          zone: global
-          home_region: us-east
-          acting_region: us-east
-          durability: multi-region
-          epoch: 3
-          ver: 44
-          head_seq: 42
-          member_count: 3
-          role: member
-          joined_seq: 43
-          topic: who lights the lamp
-          avatar_media_id: null
-          post_policy: all
-          join_policy: invite
-          pins: [7]
-    LeftPayload:
-      type: object
-      required: [ver, epoch, by]
-      properties:
-        ver: { type: integer, description: Number of the change. }
-        epoch: { type: integer, description: Of the change. }
-        by: { type: string, description: Who removed the user. Perhaps the user. }
-      examples:
-        - { ver: 44, epoch: 3, by: alice }
-    UpdatedPayload:
-      type: object
-      description: What changed. What is absent did not.
-      required: [ver, epoch]
-      properties:
-        ver: { type: integer, description: Number of the change. }
-        epoch: { type: integer, description: Of the change. }
-        by: { type: string, description: Who asked for it. Absent when an operator moved the conversation. }
-        added: { type: array, items: { $ref: "#/components/schemas/AddedPayload" }, description: Now in. }
-        removed: { type: array, items: { type: string }, description: Now out. }
-        roles:
-          type: object
-          additionalProperties: { $ref: "./openapi.yaml#/components/schemas/Role" }
-          description: Still in, with another role.
-        member_count: { type: integer, description: All members after the change. }
-        home_region: { type: string, description: Where the conversation lives now. }
-        acting_region: { type: string, description: Where it is served now. }
-        name: { type: string, description: The group's name from now on. }
-        topic: { type: string, description: "What it is about from now on; empty: nothing is said." }
-        avatar_media_id: { type: string, description: "Its picture from now on; empty: none." }
-        post_policy: { $ref: "./openapi.yaml#/components/schemas/PostPolicy" }
-        join_policy: { $ref: "./openapi.yaml#/components/schemas/JoinPolicy" }
-        pins: { type: array, items: { type: integer }, description: The pinned messages from now on. }
-      examples:
-        - { ver: 46, epoch: 3, by: alice, name: lamp keepers, post_policy: admins }
-        - ver: 44
-          epoch: 3
-          by: alice
-          added:
-            - { user_id: dave, role: member }
-          removed: [bob]
-          roles: { carol: admin }
-          member_count: 3
+    # Generated by tests/api from the Rust types. Do not edit below this line.
     AddedPayload:
-      type: object
-      required: [user_id, role]
+      type: "object"
+      description: "A member who was added to a conversation."
+      required: ["user_id", "role"]
       properties:
-        user_id: { type: string }
-        role: { $ref: "./openapi.yaml#/components/schemas/Role" }
+        role: {"$ref": "./openapi.yaml#/components/schemas/Role", "description": "The member's role."}
+        user_id: {"type": "string", "description": "The user id."}
       examples:
-        - { user_id: dave, role: member }
-    EditedPayload:
-      type: object
-      required: [seq, ver, epoch, sender, ts_ms, body]
-      properties:
-        seq: { type: integer, description: Number of the message. }
-        ver: { type: integer, description: Number of the change. }
-        epoch: { type: integer, description: Of the change. }
-        sender: { type: string, description: Who edited it. }
-        ts_ms: { type: integer, description: "When, milliseconds since 1970." }
-        body: { type: string, description: What it says now; empty when it was deleted since. }
-        body_kind: { type: string, description: "Why there is no text: sealed, opaque or unknown." }
-        reply_to: { type: integer, description: The seq that it replies to. }
-        thread: { type: integer, description: The seq that started its thread. }
-        mentions: { type: array, items: { type: string }, description: Users who are meant. }
-        meta: { description: "The sender's own JSON, byte for byte." }
-        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Its files. An edit keeps them. }
-      examples:
-        - { seq: 42, ver: 46, epoch: 3, sender: alice, ts_ms: 1767225610000, body: The lamp is lit again. }
-    DeletedPayload:
-      type: object
-      required: [seq, ver, epoch, sender, ts_ms]
-      properties:
-        seq: { type: integer, description: Number of the message. }
-        ver: { type: integer, description: Number of the change. }
-        epoch: { type: integer, description: Of the change. }
-        sender: { type: string, description: "Who deleted it: its author, or an admin." }
-        ts_ms: { type: integer, description: "When, milliseconds since 1970." }
-        pins: { type: array, items: { type: integer }, description: "It was pinned: the pins that are left." }
-      examples:
-        - { seq: 42, ver: 47, epoch: 3, sender: alice, ts_ms: 1767225620000 }
-    ReactionPayload:
-      type: object
-      required: [seq, ver, epoch, sender, ts_ms, emoji, active, count]
-      properties:
-        seq: { type: integer, description: Number of the message. }
-        ver: { type: integer, description: Number of the change. }
-        epoch: { type: integer, description: Of the change. }
-        sender: { type: string, description: Who reacts. }
-        ts_ms: { type: integer, description: "When, milliseconds since 1970." }
-        emoji: { type: string, description: With what. }
-        active: { type: boolean, description: "False: the reaction is taken back." }
-        count: { type: integer, description: "Users who react so, after it." }
-      examples:
-        - { seq: 42, ver: 48, epoch: 3, sender: bob, ts_ms: 1767225630000, emoji: "👍", active: true, count: 2 }
-    TypingState:
-      type: string
-      enum: [start, stop]
-    BlockedPayload:
-      type: object
-      required: [user_id, blocked]
-      properties:
-        user_id: { type: string, description: Who. }
-        blocked: { type: boolean, description: "False: no longer." }
-      examples:
-        - { user_id: mallory, blocked: true }
-    TypingPayload:
-      type: object
-      required: [user_id, state, expires_ms]
-      properties:
-        user_id: { type: string, description: Who. }
-        state: { $ref: "#/components/schemas/TypingState" }
-        expires_ms: { type: integer, description: After so many milliseconds without another one they have stopped. }
-      examples:
-        - { user_id: bob, state: start, expires_ms: 6000 }
-    ReceiptKind:
-      type: string
-      enum: [delivered, read]
-    ReceiptPayload:
-      type: object
-      required: [user_id, kind, seq]
-      properties:
-        user_id: { type: string, description: Who. }
-        kind: { $ref: "#/components/schemas/ReceiptKind" }
-        seq: { type: integer, description: To all up to this message. }
-      examples:
-        - { user_id: bob, kind: read, seq: 42 }
-    PresenceState:
-      type: string
-      enum: [online, away, dnd, offline]
-    PresencePayload:
-      type: object
-      required: [user_id, state]
-      properties:
-        user_id: { type: string, description: Who. }
-        state: { $ref: "#/components/schemas/PresenceState" }
-        last_seen_ms: { type: integer, description: "When a user who is offline last was there, milliseconds since 1970, if that is known and they let others know." }
-      examples:
-        - { user_id: bob, state: away }
-        - { user_id: bob, state: offline, last_seen_ms: 1767225640000 }
+        - {"role": "member", "user_id": "dave"}
     BehindPayload:
-      type: object
-      required: [from_seq, to_seq]
+      type: "object"
+      description: "Payload of `behind`."
+      required: ["from_seq", "to_seq"]
       properties:
-        from_seq: { type: integer, description: The first message that was not sent live. }
-        to_seq: { type: integer, description: The last one. }
+        from_seq: {"type": "integer", "description": "The first message that was not delivered live.", "minimum": 0}
+        to_seq: {"type": "integer", "description": "The last message that was not delivered live.", "minimum": 0}
       examples:
-        - { from_seq: 43, to_seq: 61 }
-    SyncDonePayload:
-      type: object
-      required: [heads, vers]
+        - {"from_seq": 43, "to_seq": 61}
+    BlockedPayload:
+      type: "object"
+      description: "Payload of `user.blocked`, sent to the blocking user's own sessions."
+      required: ["user_id", "blocked"]
       properties:
-        heads:
-          type: object
-          additionalProperties: { type: integer }
-          description: "For each conversation asked about, the number of its last message."
-        vers:
-          type: object
-          additionalProperties: { type: integer }
-          description: The same with the number of its last change.
+        blocked: {"type": "boolean", "description": "`true` if the user was blocked, `false` if unblocked."}
+        user_id: {"type": "string", "description": "The user id."}
       examples:
-        - heads: { cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 42 }
-          vers: { cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 47 }
-    SyncResetPayload:
-      type: object
-      required: [head_seq, ver]
+        - {"blocked": true, "user_id": "mallory"}
+    ClientEnvelope:
+      type: "object"
+      description: "The envelope of every client frame."
+      required: ["type"]
       properties:
-        head_seq: { type: integer, description: Number of the last message. }
-        ver: { type: integer, description: Number of the last change. }
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key."}
+        conversation_id: {"type": "string", "description": "The conversation id."}
+        id: {"type": "string", "description": "Echoed as `re` in the response.", "maxLength": 64}
+        payload: {"description": "The payload, which depends on `type`."}
+        type: {"type": "string", "description": "The frame type, which determines the payload."}
       examples:
-        - { head_seq: 9042, ver: 9977 }
-    GoawayPayload:
-      type: object
-      required: [reconnect_after_ms, alternatives, reason]
-      properties:
-        reconnect_after_ms: { type: integer, description: Not before. }
-        alternatives: { type: array, items: { type: string }, description: "URLs of other edges, best first." }
-        reason: { type: string, description: For people. }
-      examples:
-        - { reconnect_after_ms: 1500, alternatives: ["http://127.0.0.1:8081"], reason: draining }
-    ErrorPayload:
-      type: object
-      required: [code, message]
-      properties:
-        code: { $ref: "./openapi.yaml#/components/schemas/ErrorCode" }
-        message: { type: string, description: For people. }
-        retry_after_ms: { type: integer, description: When it may be worth trying again. }
-      examples:
-        - { code: not_a_member, message: you are not a member of this conversation }
-    PongPayload:
-      type: object
-      required: [server_time_ms]
-      properties:
-        server_time_ms: { type: integer, description: Milliseconds since 1970. }
-      examples:
-        - { server_time_ms: 1767225600123 }
-    MessageContent:
-      type: object
-      required: [body]
-      properties:
-        body: { type: string, maxLength: 16384, description: Up to 16384 bytes of UTF-8. Empty only with attachments. }
-        reply_to: { type: integer, description: The seq that it replies to. }
-        thread: { type: integer, description: The seq that started its thread. }
-        mentions: { type: array, items: { type: string }, maxItems: 64, description: Users who are meant. }
-        meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
-        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Ready files that the sender may read. }
-      examples:
-        - body: The lamp is lit.
-          reply_to: 41
-          mentions: [bob]
-          meta: { mood: calm }
-    EditPayload:
-      type: object
-      required: [seq, body]
-      properties:
-        seq: { type: integer, minimum: 1, description: The message. }
-        body: { type: string, minLength: 1, maxLength: 16384, description: "What it says from now on: 1..16384 bytes of UTF-8." }
-        reply_to: { type: integer, description: Changes nothing. }
-        thread: { type: integer, description: Changes nothing. }
-        mentions: { type: array, items: { type: string }, maxItems: 64, description: Users who are meant from now on. }
-        meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
-        attachments: { type: array, items: { $ref: "./openapi.yaml#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Changes nothing. }
-      examples:
-        - { seq: 42, body: The lamp is lit again. }
+        - {"type": "ping", "id": "7"}
     DeletePayload:
-      type: object
-      required: [seq]
+      type: "object"
+      description: "Payload of `message.delete`."
+      required: ["seq"]
       properties:
-        seq: { type: integer, minimum: 1, description: The message. }
+        seq: {"type": "integer", "description": "The `seq` of the message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
-        - { seq: 42 }
-    ReactPayload:
-      type: object
-      required: [seq, emoji, active]
+        - {"seq": 42}
+    DeletedPayload:
+      type: "object"
+      description: "Payload of `message.deleted`."
+      required: ["seq", "ver", "epoch", "sender", "ts_ms"]
       properties:
-        seq: { type: integer, minimum: 1, description: The message. }
-        emoji: { type: string, minLength: 1, maxLength: 64, description: 1..64 bytes of UTF-8. }
-        active: { type: boolean, description: "False: take it back." }
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        pins: {"type": "array", "description": "The remaining pins, if the deleted message was pinned.", "items": {"type": "integer", "minimum": 0}}
+        sender: {"type": "string", "description": "The user who deleted the message: its author or an admin."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
-        - { seq: 42, emoji: "👍", active: true }
-    TypingSendPayload:
-      type: object
-      required: [state]
+        - {"epoch": 3, "sender": "alice", "seq": 42, "ts_ms": 1767225620000, "ver": 47}
+    EditPayload:
+      type: "object"
+      description: "Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored."
+      required: ["seq", "body"]
       properties:
-        state: { $ref: "#/components/schemas/TypingState" }
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "maximum": 18446744073709551615, "minimum": 1}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
-        - { state: start }
-    ReceiptSendPayload:
-      type: object
-      required: [kind, seq]
+        - {"body": "The lamp is lit again.", "seq": 42}
+    EditedPayload:
+      type: "object"
+      description: "Payload of `message.edited`."
+      required: ["seq", "ver", "epoch", "sender", "ts_ms", "body"]
       properties:
-        kind: { $ref: "#/components/schemas/ReceiptKind" }
-        seq: { type: integer, minimum: 0, description: All up to this message. }
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}, "maxItems": 64}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
+        sender: {"type": "string", "description": "The user who edited the message."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "minimum": 1}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
       examples:
-        - { kind: read, seq: 42 }
+        - {"body": "The lamp is lit again.", "epoch": 3, "sender": "alice", "seq": 42, "ts_ms": 1767225610000, "ver": 46}
+    Envelope:
+      type: "object"
+      description: "The envelope of every server frame."
+      required: ["type", "payload"]
+      properties:
+        client_msg_id: {"type": "string", "description": "The `client_msg_id` of the request that this frame responds to."}
+        conversation_id: {"type": "string", "description": "The conversation id."}
+        id: {"type": "string", "description": "The event id. For a change to a conversation it is the same at every edge."}
+        payload: {"description": "The payload, which depends on `type`."}
+        re: {"type": "string", "description": "The `id` of the client frame that this frame responds to."}
+        type: {"type": "string", "description": "The frame type, which determines the payload. Ignore frames of unknown types."}
+      examples:
+        - {"type": "pong", "payload": {"server_time_ms": 1767225600123}, "re": "7"}
+    ErrorPayload:
+      type: "object"
+      description: "Payload of `error`."
+      required: ["code", "message"]
+      properties:
+        code: {"$ref": "./openapi.yaml#/components/schemas/ErrorCode", "description": "The machine-readable error code."}
+        message: {"type": "string", "description": "A human-readable description."}
+        retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "minimum": 0}
+      examples:
+        - {"code": "not_a_member", "message": "you are not a member of this conversation"}
+    GoawayPayload:
+      type: "object"
+      description: "Payload of `goaway`."
+      required: ["reconnect_after_ms", "alternatives", "reason"]
+      properties:
+        alternatives: {"type": "array", "description": "URLs of other edges, best first.", "items": {"type": "string"}}
+        reason: {"type": "string", "description": "A human-readable reason."}
+        reconnect_after_ms: {"type": "integer", "description": "Minimum delay before reconnecting, in milliseconds.", "minimum": 0}
+      examples:
+        - {"alternatives": ["http://127.0.0.1:8081"], "reason": "draining", "reconnect_after_ms": 1500}
+    Hello:
+      type: "object"
+      description: "Payload of `hello`."
+      required: ["session_id", "user_id", "tenant", "device_id", "region", "edge", "server_time_ms", "heartbeat_ms", "resume", "limits"]
+      properties:
+        device_id: {"type": "string", "description": "The device id from the token, or one generated by the edge."}
+        edge: {"type": "string", "description": "Name of the edge."}
+        heartbeat_ms: {"type": "integer", "description": "The heartbeat interval. A client or server that is silent for twice as long is considered disconnected.", "minimum": 0}
+        limits: {"$ref": "#/components/schemas/HelloLimits", "description": "Size limits of the session."}
+        region: {"type": "string", "description": "Name of the edge's region."}
+        resume: {"type": "string", "description": "A single-use ticket for `resume`, valid for 24 hours at any edge."}
+        server_time_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "minimum": 0}
+        session_id: {"type": "string", "description": "The id of this session."}
+        tenant: {"type": "string", "description": "The tenant from the token."}
+        user_id: {"type": "string", "description": "The user id from the token."}
+      examples:
+        - {"device_id": "phone-1", "edge": "r1/edge/1", "heartbeat_ms": 20000, "limits": {"body_bytes": 16384, "frame_bytes": 65536}, "region": "eu-west", "resume": "rsm_7kq2", "server_time_ms": 1767225600000, "session_id": "ses_1", "tenant": "demo", "user_id": "alice"}
+    HelloLimits:
+      type: "object"
+      description: "Size limits of the session."
+      required: ["frame_bytes", "body_bytes"]
+      properties:
+        body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "minimum": 0}
+        frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "minimum": 0}
+      examples:
+        - {"body_bytes": 16384, "frame_bytes": 65536}
+    JoinedPayload:
+      type: "object"
+      description: "Payload of `conversation.joined`: the conversation and the user's membership in it."
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "ver", "head_seq", "member_count", "role", "joined_seq", "topic", "avatar_media_id", "post_policy", "join_policy", "pins"]
+      properties:
+        acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
+        conversation_id: {"$ref": "./openapi.yaml#/components/schemas/ConversationId", "description": "The conversation id."}
+        durability: {"$ref": "./openapi.yaml#/components/schemas/Durability", "description": "The durability class of its messages."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        home_region: {"type": "string", "description": "The conversation's home region."}
+        join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
+        joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "minimum": 0}
+        kind: {"$ref": "./openapi.yaml#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
+        name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
+        pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "minimum": 0}}
+        post_policy: {"$ref": "./openapi.yaml#/components/schemas/PostPolicy", "description": "The members who may post in a group."}
+        role: {"$ref": "./openapi.yaml#/components/schemas/Role", "description": "The user's role."}
+        topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+        zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
+      examples:
+        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "home_region": "us-east", "join_policy": "invite", "joined_seq": 43, "kind": "group", "member_count": 3, "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "role": "member", "topic": "who lights the lamp", "ver": 44, "zone": "global"}
+    LeftPayload:
+      type: "object"
+      description: "Payload of `conversation.left`."
+      required: ["ver", "epoch", "by"]
+      properties:
+        by: {"type": "string", "description": "The user who removed the member, which may be the member themselves."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+      examples:
+        - {"by": "alice", "epoch": 3, "ver": 44}
+    MessageContent:
+      type: "object"
+      description: "The sender-supplied content of a message."
+      required: ["body"]
+      properties:
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "./openapi.yaml#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
+      examples:
+        - {"body": "The lamp is lit.", "mentions": ["bob"], "meta": {"mood": "calm"}, "reply_to": 41}
+    PongPayload:
+      type: "object"
+      description: "Payload of `pong`."
+      required: ["server_time_ms"]
+      properties:
+        server_time_ms: {"type": "integer", "description": "The server's clock, in Unix milliseconds.", "minimum": 0}
+      examples:
+        - {"server_time_ms": 1767225600123}
     PresenceChoice:
-      type: string
-      enum: [online, away, dnd, invisible]
+      type: "string"
+      description: "The presence that a device sets for its user.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `invisible`: The device appears to be disconnected."
+      enum: ["online", "away", "dnd", "invisible"]
+    PresencePayload:
+      type: "object"
+      description: "Payload of `presence`."
+      required: ["user_id", "state"]
+      properties:
+        last_seen_ms: {"type": "integer", "description": "When the user was last online, in Unix milliseconds. Present only for offline users who share it.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/PresenceState", "description": "The user's presence, aggregated over all devices."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"state": "away", "user_id": "bob"}
+        - {"last_seen_ms": 1767225640000, "state": "offline", "user_id": "bob"}
     PresenceSetPayload:
-      type: object
-      required: [state]
+      type: "object"
+      description: "Payload of `presence.set`."
+      required: ["state"]
       properties:
-        state: { $ref: "#/components/schemas/PresenceChoice" }
+        state: {"$ref": "#/components/schemas/PresenceChoice", "description": "The presence of this device."}
       examples:
-        - { state: invisible }
+        - {"state": "invisible"}
+    PresenceState:
+      type: "string"
+      description: "A user's presence as seen by others.\n\n- `online`: Connected and active.\n- `away`: Connected but idle.\n- `dnd`: Connected, with do-not-disturb enabled.\n- `offline`: Disconnected or invisible."
+      enum: ["online", "away", "dnd", "offline"]
     PresenceWatchPayload:
-      type: object
-      required: [user_ids]
+      type: "object"
+      description: "Payload of `presence.watch` and `presence.unwatch`."
+      required: ["user_ids"]
       properties:
-        user_ids: { type: array, maxItems: 1000, items: { type: string, minLength: 1, maxLength: 128 }, description: Whom. }
+        user_ids: {"type": "array", "description": "The users to watch or unwatch.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
       examples:
-        - { user_ids: [bob, cid] }
-    ResumePayload:
-      type: object
-      required: [ticket]
+        - {"user_ids": ["bob", "cid"]}
+    ReactPayload:
+      type: "object"
+      description: "Payload of `reaction.set`."
+      required: ["seq", "emoji", "active"]
       properties:
-        ticket: { type: string, description: "The `resume` of the earlier session's `hello`: good once, for 24 hours." }
-        after:
-          type: object
-          maxProperties: 1000
-          additionalProperties: { type: integer }
-          description: As in `sync`.
-        after_ver:
-          type: object
-          additionalProperties: { type: integer }
-          description: As in `sync`.
+        active: {"type": "boolean", "description": "`true` adds the reaction, `false` removes it."}
+        emoji: {"type": "string", "description": "The reaction, 1 to 64 bytes of UTF-8.", "maxLength": 64, "minLength": 1}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "maximum": 18446744073709551615, "minimum": 1}
       examples:
-        - ticket: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl
-          after: { cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40 }
+        - {"active": true, "emoji": "👍", "seq": 42}
+    ReactionPayload:
+      type: "object"
+      description: "Payload of `reaction`."
+      required: ["seq", "ver", "epoch", "sender", "ts_ms", "emoji", "active", "count"]
+      properties:
+        active: {"type": "boolean", "description": "`true` adds the reaction, `false` removes it."}
+        count: {"type": "integer", "description": "Number of users with this reaction on the message after the change.", "minimum": 0}
+        emoji: {"type": "string", "description": "The reaction."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        sender: {"type": "string", "description": "The user who reacted."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was made, in Unix milliseconds.", "minimum": 0}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+      examples:
+        - {"active": true, "count": 2, "emoji": "👍", "epoch": 3, "sender": "bob", "seq": 42, "ts_ms": 1767225630000, "ver": 48}
+    ReceiptKind:
+      type: "string"
+      description: "The kind of receipt.\n\n- `delivered`: A device received the messages.\n- `read`: The user read the messages, which implies delivery."
+      enum: ["delivered", "read"]
+    ReceiptPayload:
+      type: "object"
+      description: "Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins."
+      required: ["user_id", "kind", "seq"]
+      properties:
+        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"kind": "read", "seq": 42, "user_id": "bob"}
+    ReceiptSendPayload:
+      type: "object"
+      description: "Payload of `receipt.send`."
+      required: ["kind", "seq"]
+      properties:
+        kind: {"$ref": "#/components/schemas/ReceiptKind", "description": "The kind of receipt."}
+        seq: {"type": "integer", "description": "The receipt covers all messages up to and including this `seq`.", "maximum": 18446744073709551615, "minimum": 0}
+      examples:
+        - {"kind": "read", "seq": 42}
     RenewTokenPayload:
-      type: object
-      required: [token]
+      type: "object"
+      description: "Payload of `token.renew`."
+      required: ["token"]
       properties:
-        token: { type: string, description: A new identity token of the same user. }
+        token: {"type": "string", "description": "A new identity token for the same user."}
       examples:
-        - { token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl }
-    TokenRenewedPayload:
-      type: object
-      required: [expires_at_ms]
+        - {"token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"}
+    ResumePayload:
+      type: "object"
+      description: "Payload of `resume`."
+      required: ["ticket"]
       properties:
-        expires_at_ms: { type: integer, description: "When the session ends now, milliseconds since 1970." }
+        after: {"type": "object", "description": "The last `seq` that the client has in each conversation, or 0 for none.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}, "maxProperties": 1000}
+        after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
+        ticket: {"type": "string", "description": "The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours."}
       examples:
-        - { expires_at_ms: 1767229200000 }
+        - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}, "ticket": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"}
+    SyncDonePayload:
+      type: "object"
+      description: "Payload of `sync.done`."
+      required: ["heads", "vers"]
+      properties:
+        heads: {"type": "object", "description": "The latest `seq` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
+        vers: {"type": "object", "description": "The latest `ver` of each requested conversation.", "additionalProperties": {"type": "integer", "minimum": 0}}
+      examples:
+        - {"heads": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42}, "vers": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 47}}
     SyncPayload:
-      type: object
+      type: "object"
+      description: "Payload of `sync`."
       properties:
-        after:
-          type: object
-          maxProperties: 1000
-          additionalProperties: { type: integer }
-          description: "For each conversation, the last seq that the client has; 0 for none."
-        after_ver:
-          type: object
-          additionalProperties: { type: integer }
-          description: "For each conversation that is not in `after`, the last ver that the client has."
+        after: {"type": "object", "description": "The last `seq` that the client has in each conversation, or 0 for none.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}, "maxProperties": 1000}
+        after_ver: {"type": "object", "description": "The last `ver` that the client has in each conversation that is not in `after`.", "additionalProperties": {"type": "integer", "maximum": 18446744073709551615, "minimum": 0}}
       examples:
-        - after: { cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40 }
+        - {"after": {"cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40}}
+    SyncResetPayload:
+      type: "object"
+      description: "Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue from this position."
+      required: ["head_seq", "ver"]
+      properties:
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the latest change.", "minimum": 0}
+      examples:
+        - {"head_seq": 9042, "ver": 9977}
+    TokenRenewedPayload:
+      type: "object"
+      description: "Payload of `token.renewed`."
+      required: ["expires_at_ms"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "When the session ends unless the token is renewed again, in Unix milliseconds.", "minimum": 0}
+      examples:
+        - {"expires_at_ms": 1767229200000}
+    TypingPayload:
+      type: "object"
+      description: "Payload of `typing`."
+      required: ["user_id", "state", "expires_ms"]
+      properties:
+        expires_ms: {"type": "integer", "description": "Treat the user as having stopped if no further `typing` frame arrives within this many milliseconds.", "minimum": 0}
+        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"expires_ms": 6000, "state": "start", "user_id": "bob"}
+    TypingSendPayload:
+      type: "object"
+      description: "Payload of `typing.send`."
+      required: ["state"]
+      properties:
+        state: {"$ref": "#/components/schemas/TypingState", "description": "Whether the user is typing."}
+      examples:
+        - {"state": "start"}
+    TypingState:
+      type: "string"
+      description: "Whether the user is typing.\n\n- `start`: The user started or is still typing.\n- `stop`: The user stopped typing."
+      enum: ["start", "stop"]
+    UpdatedPayload:
+      type: "object"
+      description: "Payload of `conversation.updated`. Absent fields are unchanged."
+      required: ["ver", "epoch"]
+      properties:
+        acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        added: {"type": "array", "description": "Added members.", "items": {"$ref": "#/components/schemas/AddedPayload"}}
+        avatar_media_id: {"type": "string", "description": "The media id of the new avatar. Empty if it was cleared."}
+        by: {"type": "string", "description": "The user who made the change. Absent if an operator moved the conversation."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed.", "minimum": 0}
+        home_region: {"type": "string", "description": "The new home region."}
+        join_policy: {"$ref": "./openapi.yaml#/components/schemas/JoinPolicy", "description": "The new join policy."}
+        member_count: {"type": "integer", "description": "Number of members after the change.", "minimum": 0}
+        name: {"type": "string", "description": "The new group name."}
+        pins: {"type": "array", "description": "The new list of pinned messages.", "items": {"type": "integer", "minimum": 0}}
+        post_policy: {"$ref": "./openapi.yaml#/components/schemas/PostPolicy", "description": "The new post policy."}
+        removed: {"type": "array", "description": "Removed members.", "items": {"type": "string"}}
+        roles: {"type": "object", "description": "Existing members whose role changed, with the new role.", "additionalProperties": {"$ref": "./openapi.yaml#/components/schemas/Role"}}
+        topic: {"type": "string", "description": "The new topic. Empty if it was cleared."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+      examples:
+        - {"by": "alice", "epoch": 3, "name": "lamp keepers", "post_policy": "admins", "ver": 46}
+        - {"added": [{"role": "member", "user_id": "dave"}], "by": "alice", "epoch": 3, "member_count": 3, "removed": ["bob"], "roles": {"carol": "admin"}, "ver": 44}

@@ -1,19 +1,19 @@
-# What `hearth export` sends. `tests/services/export/schema.rs` holds this file and the schema against real records.
+# The output of `hearth export`. tests/services/export/schema.rs validates real records against this file.
 asyncapi: 3.0.0
 info:
   title: Hearth export
   version: 1.0.0
-  description: Each change of each chat of one zone, at least once, in `ver` order a conversation. See `export.md`.
+  description: Every change to every chat in one zone, delivered at least once and in `ver` order per conversation. See the export guide.
 defaultContentType: application/json
 channels:
   kafka:
     address: hearth
-    description: The topic of `--topic`. A conversation stays in one partition.
+    description: The topic set by `--topic`. All records of a conversation go to the same partition.
     messages:
       record: { $ref: "#/components/messages/record" }
   nats:
     address: "hearth.{tenant}.{conversation_id}"
-    description: The first part is `--prefix`.
+    description: The first token of the subject is set by `--prefix`.
     parameters:
       tenant: { location: "$message.payload#/tenant" }
       conversation_id: { location: "$message.payload#/conversation_id" }
@@ -32,11 +32,11 @@ components:
       headers:
         type: object
         properties:
-          tenant: { type: string, description: Kafka only. }
-          Nats-Msg-Id: { type: string, description: NATS only. The id of the record. }
+          tenant: { type: string, description: The tenant. Kafka only. }
+          Nats-Msg-Id: { type: string, description: The record id. NATS only. }
       bindings:
         kafka:
-          key: { type: string, description: The conversation_id. }
+          key: { type: string, description: The conversation id. }
       payload: { $ref: "./export.schema.json" }
       examples:
         - payload:

@@ -1,6 +1,5 @@
-# The HTTP interface of an edge, as it is built. `cargo test -p hearth-stories --test tidy` compares this file with the
-# code, both ways: every route, every field, every example. The schemas bear the names of the Rust types in
-# `crates/wire/src/client/`.
+# The paths are written by hand, and tests/tidy compares them with the routers.
+# The schemas at the end are generated from the Rust types by tests/api.
 openapi: 3.1.0
 info:
   title: Hearth
@@ -8,11 +7,10 @@ info:
   license:
     name: Apache-2.0
     identifier: Apache-2.0
-  description: |
-    Everything but the live stream, which `asyncapi.yaml` describes. `protocol.md` tells the story of both.
+  description: The HTTP API of a Hearth edge, and the admin API of every node. `asyncapi.yaml` describes the WebSocket stream, `protocol.md` explains both, and `errors.md` lists the error codes.
 servers:
   - url: "{edge}"
-    description: Any edge of the mesh that may serve the tenant's zone.
+    description: Any edge that is allowed to serve the tenant's zone.
     variables:
       edge:
         default: http://127.0.0.1:8080
@@ -20,34 +18,34 @@ security:
   - identityToken: []
 tags:
   - name: stream
-    description: The way into the live stream
+    description: Connecting and receiving live events
   - name: conversations
     description: Direct conversations and groups
   - name: messages
-    description: Sending without a stream, and reading what was sent
+    description: Sending messages over HTTP and reading history
   - name: devices
-    description: Of the caller
+    description: The caller's devices
   - name: people
     description: Profiles, settings and blocks
   - name: push
-    description: Notifications on devices that are away
+    description: Push notifications for offline devices
   - name: search
-    description: Messages by their words
+    description: Full-text message search
   - name: media
-    description: Files and pictures
+    description: File and image uploads
   - name: hooks
     description: Webhooks and bots
   - name: moderation
-    description: Reports, suspensions and rules
+    description: Reports, suspensions and automatic rules
   - name: admin
-    description: Of one process, on a port of its own
+    description: Health, status and admin commands, served on each node's admin port
 paths:
   /v1/ws/token:
     post:
       operationId: createStreamToken
       tags: [stream]
       summary: Exchange an identity token for a stream token
-      description: A stream token lives 60 s or less and opens streams for this user and device. Browsers, which have to put it into a subprotocol, should never use their identity token there.
+      description: A stream token is valid for at most 60 seconds and opens streams for one user and device. Browsers must pass the token in a subprotocol, and should always use a stream token there instead of the identity token.
       requestBody:
         required: false
         content:
@@ -55,7 +53,7 @@ paths:
             schema: { $ref: "#/components/schemas/StreamTokenRequest" }
       responses:
         "200":
-          description: A stream token.
+          description: The stream token.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/StreamTokenResponse" }
@@ -65,10 +63,7 @@ paths:
       operationId: openStream
       tags: [stream]
       summary: Upgrade to the WebSocket stream
-      description: |
-        What travels on it stands in `asyncapi.yaml`. The token is checked before the upgrade. It comes as
-        `Authorization: Bearer`, or, from browsers, as the second of two subprotocols: `hearth.v1, hearth.token.<jwt>`.
-        It never stands in the URL.
+      description: "`asyncapi.yaml` describes the frames. The token is verified before the upgrade. Send it as `Authorization: Bearer` or, from a browser, as the second of two subprotocols (`hearth.v1, hearth.token.<jwt>`). It is never accepted in the URL."
       security:
         - identityToken: []
         - streamToken: []
@@ -80,7 +75,7 @@ paths:
           example: hearth.v1, hearth.token.eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl
       responses:
         "101":
-          description: Upgraded. The first frame is `hello`. Where subprotocols were offered, `hearth.v1` is selected.
+          description: The connection was upgraded, and the first frame is `hello`. If the client offered subprotocols, `hearth.v1` is selected.
         "401": { $ref: "#/components/responses/Problem" }
         "403": { $ref: "#/components/responses/Problem" }
         "421": { $ref: "#/components/responses/Problem" }
@@ -92,7 +87,7 @@ paths:
       operationId: openConversation
       tags: [conversations]
       summary: Open the direct conversation with another user
-      description: Both users get the same conversation, whoever asks first and from whatever region.
+      description: Both users get the same conversation, regardless of who opens it first or from which region.
       requestBody:
         required: true
         content:
@@ -100,12 +95,12 @@ paths:
             schema: { $ref: "#/components/schemas/OpenConversation" }
       responses:
         "200":
-          description: It was there already.
+          description: The conversation already exists.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
         "201":
-          description: This request created it.
+          description: The conversation was created.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -115,7 +110,7 @@ paths:
       operationId: createGroup
       tags: [conversations]
       summary: Create a group
-      description: The caller becomes its owner.
+      description: The caller becomes the group's owner.
       requestBody:
         required: true
         content:
@@ -123,7 +118,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateGroup" }
       responses:
         "201":
-          description: The group.
+          description: The new group.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -132,16 +127,16 @@ paths:
     get:
       operationId: readGroup
       tags: [conversations]
-      summary: A conversation, with a page of its members
+      summary: Get a conversation and a page of its members
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - name: members_after
           in: query
-          description: The members after this user, in the order of user ids. Take it from `members_next`.
+          description: Returns the members after this user id. Use `members_next` from the previous page.
           schema: { type: string, minLength: 1, maxLength: 128, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$" }
       responses:
         "200":
-          description: The conversation. At most 1,000 members at once.
+          description: The conversation, with at most 1,000 members per page.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -149,8 +144,8 @@ paths:
     patch:
       operationId: changeSettings
       tags: [conversations]
-      summary: Change name, topic, picture or rules of a group
-      description: Admins and owners may. What is left out stays.
+      summary: Change a group's name, topic, avatar or policies
+      description: Requires the admin or owner role. Omitted fields are left unchanged.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -160,7 +155,7 @@ paths:
             schema: { $ref: "#/components/schemas/ChangeSettings" }
       responses:
         "200":
-          description: The group after the change.
+          description: The updated group.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -170,7 +165,7 @@ paths:
       operationId: leaveGroup
       tags: [conversations]
       summary: Leave a group
-      description: When the last owner leaves, the group goes to the admin who is in it longest, or without admins to the member who is.
+      description: If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       responses:
@@ -180,8 +175,8 @@ paths:
     post:
       operationId: createInvite
       tags: [conversations]
-      summary: Make an invite link
-      description: Admins and owners may; where `join_policy` is `link`, every member. The code is shown once.
+      summary: Create an invite link
+      description: Requires the admin or owner role, unless `join_policy` is `link`. The code is returned only once.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -190,7 +185,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateInvite" }
       responses:
         "201":
-          description: The link.
+          description: The new invite link.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/InviteResponse" }
@@ -202,19 +197,19 @@ paths:
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       responses:
-        "204": { description: They are worth nothing any more. }
+        "204": { description: The invite links were revoked. }
         default: { $ref: "#/components/responses/Problem" }
   /v1/invites/{code}:
     post:
       operationId: joinByInvite
       tags: [conversations]
-      summary: Join a group by an invite link
-      description: A code that is wrong, revoked or of another tenant is `not_found`.
+      summary: Join a group with an invite link
+      description: Fails with `not_found` if the code is invalid, revoked, or belongs to another tenant.
       parameters:
         - $ref: "#/components/parameters/InviteCode"
       responses:
         "200":
-          description: The group, of which the caller is now a member.
+          description: The group that the caller joined.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -223,24 +218,24 @@ paths:
       operationId: revokeInvite
       tags: [conversations]
       summary: Revoke an invite link
-      description: Admins and owners may, and whoever made it.
+      description: Allowed for admins, owners and the link's creator.
       parameters:
         - $ref: "#/components/parameters/InviteCode"
       responses:
-        "204": { description: It is worth nothing any more. }
+        "204": { description: The invite link was revoked. }
         default: { $ref: "#/components/responses/Problem" }
   /v1/conversations/{id}/pins/{seq}:
     put:
       operationId: pinMessage
       tags: [messages]
       summary: Pin a message
-      description: Whoever may write may pin. It is pinned already is no error.
+      description: Any member who may post may also pin. Pinning an already pinned message succeeds.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
       responses:
         "200":
-          description: The conversation after the change.
+          description: The updated conversation.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -248,13 +243,13 @@ paths:
     delete:
       operationId: unpinMessage
       tags: [messages]
-      summary: Take a pin off
+      summary: Unpin a message
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
       responses:
         "200":
-          description: The conversation after the change.
+          description: The updated conversation.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -263,24 +258,24 @@ paths:
     get:
       operationId: readThread
       tags: [messages]
-      summary: A page of a thread, oldest first
-      description: The message that started it, then the replies. Bounds as in the history of the conversation.
+      summary: Get a page of a thread
+      description: Returns the root message and then its replies, oldest first. Paging works as for the conversation's history.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
         - name: before
           in: query
-          description: The page that ends before this seq.
+          description: Returns the page that ends before this `seq`.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - name: after
           in: query
-          description: The page that starts after this seq.
+          description: Returns the page that starts after this `seq`.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
       responses:
         "200":
-          description: The page.
+          description: The requested page.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/HistoryResponse" }
@@ -289,19 +284,19 @@ paths:
     get:
       operationId: readChanges
       tags: [messages]
-      summary: A page of changes, oldest first
-      description: What a `sync` by `ver` brings.
+      summary: Get a page of changes
+      description: Returns the same changes as a `sync` by `ver`, oldest first.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - name: after_ver
           in: query
-          description: The changes after this one; all, when left out.
+          description: Returns the changes after this `ver`. By default, starts at the first change.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
       responses:
         "200":
-          description: The page.
+          description: The requested page.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ChangesResponse" }
@@ -310,8 +305,8 @@ paths:
     post:
       operationId: changeMembers
       tags: [conversations]
-      summary: Add and remove members, give roles
-      description: All or nothing. Admins add and remove members; owners also give and take roles. Everyone may remove themself, except the last owner.
+      summary: Add members, remove members or assign roles
+      description: The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -321,7 +316,7 @@ paths:
             schema: { $ref: "#/components/schemas/ChangeMembers" }
       responses:
         "200":
-          description: The group after the change.
+          description: The updated group.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/GroupPayload" }
@@ -330,23 +325,23 @@ paths:
     get:
       operationId: readHistory
       tags: [messages]
-      summary: A page of messages, oldest first
-      description: Without a bound, the newest page. Give one bound at most; it excludes the message that it names.
+      summary: Get a page of messages
+      description: Returns messages oldest first. Specify at most one of `before` and `after`; both are exclusive. With neither, the newest page is returned.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - name: before
           in: query
-          description: The page that ends before this seq.
+          description: Returns the page that ends before this `seq`.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - name: after
           in: query
-          description: The page that starts after this seq.
+          description: Returns the page that starts after this `seq`.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
         - $ref: "#/components/parameters/Limit"
         - $ref: "#/components/parameters/AtLeastVer"
       responses:
         "200":
-          description: The page.
+          description: The requested page.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/HistoryResponse" }
@@ -355,17 +350,17 @@ paths:
     get:
       operationId: readReceipts
       tags: [messages]
-      summary: How far the members are
-      description: What each member has read, and what their devices have got. Of a conversation with more than 200 members it shows the caller alone.
+      summary: Get read and delivery receipts
+      description: Returns each member's read position and each device's delivery position. In a conversation with more than 200 members, only the caller's are returned.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - name: seq
           in: query
-          description: Also count the members who have read this message.
+          description: Also counts the members who have read this message.
           schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
       responses:
         "200":
-          description: Members in the order of their ids.
+          description: The members, ordered by user id.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ReceiptsResponse" }
@@ -374,8 +369,8 @@ paths:
     patch:
       operationId: editMessage
       tags: [messages]
-      summary: Change what a message of the caller's says
-      description: Only its author may. Repeated with the same `client_msg_id` it is one edit.
+      summary: Edit a message
+      description: Only the author can edit a message. Retries with the same `client_msg_id` are deduplicated.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
@@ -391,7 +386,7 @@ paths:
       operationId: deleteMessage
       tags: [messages]
       summary: Delete a message
-      description: Its author may, and admins and owners of the group. It keeps its seq and loses its content and reactions.
+      description: Allowed for the author and for the group's admins and owners. The message keeps its `seq` but loses its content and reactions.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
@@ -403,8 +398,8 @@ paths:
     put:
       operationId: react
       tags: [messages]
-      summary: React to a message
-      description: Reacting so already is no error.
+      summary: Add a reaction
+      description: Adding a reaction that already exists succeeds.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
@@ -416,7 +411,7 @@ paths:
     delete:
       operationId: takeReactionBack
       tags: [messages]
-      summary: Take a reaction back
+      summary: Remove a reaction
       parameters:
         - $ref: "#/components/parameters/ConversationId"
         - $ref: "#/components/parameters/Seq"
@@ -429,8 +424,8 @@ paths:
     post:
       operationId: postMessage
       tags: [messages]
-      summary: Send a message without a stream
-      description: The same `client_msg_id` again gives the same answer with `duplicate` set, for 30 days. Without an answer the outcome is unknown; send the same request again.
+      summary: Send a message over HTTP
+      description: For 30 days, a retry with the same `client_msg_id` returns the original result with `duplicate` set. If no response arrives, the outcome is unknown, so send the same request again.
       requestBody:
         required: true
         content:
@@ -438,12 +433,12 @@ paths:
             schema: { $ref: "#/components/schemas/PostMessage" }
       responses:
         "200":
-          description: An earlier send with this `client_msg_id` counted.
+          description: A message with this `client_msg_id` was already committed.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
         "201":
-          description: The message is durable at the class that the answer names.
+          description: The message was committed with the durability stated in the response.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
@@ -452,12 +447,12 @@ paths:
     get:
       operationId: readInbox
       tags: [messages]
-      summary: The user's conversations, the one last active first
+      summary: List the caller's conversations, most recently active first
       parameters:
         - $ref: "#/components/parameters/Limit"
         - name: cursor
           in: query
-          description: The page after this one. Take it from `next`.
+          description: The `next` value from the previous page.
           schema: { type: string, pattern: "^(p?[0-9]{1,19}[.][0-9]{1,19}[.])?cnv_[a-z2-7]{37}$" }
       responses:
         "200":
@@ -470,8 +465,8 @@ paths:
     patch:
       operationId: configureConversation
       tags: [people]
-      summary: What the caller wants of one of their conversations
-      description: Any part. It concerns nobody else. The caller's other devices get `conversation.settings`.
+      summary: Change the caller's settings for a conversation
+      description: Omitted fields are left unchanged. The settings are private to the caller, whose other devices receive `conversation.settings`.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -481,7 +476,7 @@ paths:
             schema: { $ref: "#/components/schemas/PatchConversationSettings" }
       responses:
         "200":
-          description: All of them, as they are now.
+          description: The complete updated settings.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ConversationSettingsPayload" }
@@ -490,10 +485,10 @@ paths:
     get:
       operationId: readMe
       tags: [people]
-      summary: The caller's profile and settings
+      summary: Get the caller's profile and settings
       responses:
         "200":
-          description: As they are now.
+          description: The current profile and settings.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/MePayload" }
@@ -501,8 +496,8 @@ paths:
     patch:
       operationId: changeMe
       tags: [people]
-      summary: Change any part of the caller's profile and settings
-      description: A text that is null or empty is taken back. The caller's other devices get `user.updated`.
+      summary: Update the caller's profile and settings
+      description: Null or an empty string clears a text field. The caller's other devices receive `user.updated`.
       requestBody:
         required: true
         content:
@@ -510,7 +505,7 @@ paths:
             schema: { $ref: "#/components/schemas/PatchMe" }
       responses:
         "200":
-          description: As they are now.
+          description: The current profile and settings.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/MePayload" }
@@ -519,8 +514,8 @@ paths:
     get:
       operationId: readUser
       tags: [people]
-      summary: What a user says of themself
-      description: A user who has said nothing looks like one of whom nobody has heard.
+      summary: Get a user's profile
+      description: A user without a profile is indistinguishable from an unknown user.
       parameters:
         - $ref: "#/components/parameters/UserId"
       responses:
@@ -534,20 +529,20 @@ paths:
     get:
       operationId: readUsers
       tags: [people]
-      summary: The profiles of several users
-      description: Either `ids` or `query`.
+      summary: Get or search for user profiles
+      description: Specify either `ids` or `query`.
       parameters:
         - name: query
           in: query
-          description: People whose name or id begins so, in any case; at most 20. Refused with `forbidden` where the tenant's directory is off.
+          description: A case-insensitive prefix of a display name or user id. Returns at most 20 users. Fails with `forbidden` if the tenant's directory is disabled.
           schema: { type: string, minLength: 1, maxLength: 128, pattern: "\\S" }
         - name: ids
           in: query
-          description: At most 200 ids, with commas between them. An id that has a comma itself is asked for alone.
+          description: Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma.
           schema: { type: string, minLength: 1, pattern: "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}(,[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF,]{1,128}){0,199}$" }
       responses:
         "200":
-          description: In the order of the ids, or of what they are found by. Those whose home does not answer now are left out.
+          description: The profiles, ordered by `ids` or by the matching name. Users whose home is currently unreachable are omitted.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/UsersResponse" }
@@ -556,10 +551,10 @@ paths:
     get:
       operationId: readBlocks
       tags: [people]
-      summary: Whom the caller blocks
+      summary: List the users that the caller has blocked
       responses:
         "200":
-          description: All of them.
+          description: The complete list.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/BlocksResponse" }
@@ -569,39 +564,37 @@ paths:
       operationId: blockUser
       tags: [people]
       summary: Block a user
-      description: They open no direct conversation with the caller and send nothing into the one that is there. Once this is answered, nothing more arrives.
+      description: The blocked user can neither open a direct conversation with the caller nor send to an existing one. None of their direct messages are accepted after this request returns.
       parameters:
         - $ref: "#/components/parameters/UserId"
       responses:
-        "204": { description: They are blocked. }
+        "204": { description: The user is blocked. }
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: unblockUser
       tags: [people]
-      summary: Block a user no longer
+      summary: Unblock a user
       parameters:
         - $ref: "#/components/parameters/UserId"
       responses:
-        "204": { description: They are not blocked. }
+        "204": { description: The user is not blocked. }
         default: { $ref: "#/components/responses/Problem" }
   /v1/events:
     get:
       operationId: readEvents
       tags: [stream]
-      summary: The live events as server-sent events
-      description: |
-        For places where no WebSocket gets through. Each event has an `id`, which says where the client stands, an `event`, which
-        is the frame's type, and as `data` the frame that `asyncapi.yaml` describes.
+      summary: Receive live events as server-sent events
+      description: A fallback for networks that block WebSockets. Each event's `id` is the client's cursor, `event` is the frame type, and `data` is the frame as described in `asyncapi.yaml`.
       parameters:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
         - name: Last-Event-ID
           in: header
-          description: "The `id` of the last event: what came after it follows, at any edge. Good for 24 hours."
+          description: The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge.
           schema: { type: string, pattern: "^[A-Za-z0-9_-]*$" }
       responses:
         "200":
-          description: Events, for as long as the connection lasts.
+          description: A stream of events that lasts until the connection closes.
           content:
             text/event-stream:
               schema: { type: string }
@@ -610,21 +603,21 @@ paths:
     get:
       operationId: poll
       tags: [stream]
-      summary: The events after a cursor, or the first that come
+      summary: Receive live events by long polling
       parameters:
         - $ref: "#/components/parameters/Device"
         - $ref: "#/components/parameters/Presence"
         - name: cursor
           in: query
-          description: "From the last answer; without it events start now. Good for 24 hours, at any edge."
+          description: The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned.
           schema: { type: string, pattern: "^[A-Za-z0-9_-]+$" }
         - name: wait_ms
           in: query
-          description: How long to wait for the first event.
+          description: Maximum time to wait for the first event, in milliseconds.
           schema: { type: integer, minimum: 0, maximum: 30000, default: 25000 }
       responses:
         "200":
-          description: What has come, perhaps nothing.
+          description: The events since the cursor. The list is empty if the wait timed out.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/PollResponse" }
@@ -633,10 +626,10 @@ paths:
     get:
       operationId: readLimits
       tags: [messages]
-      summary: What the caller may ask of an edge
+      summary: Get the caller's rate and size limits
       responses:
         "200":
-          description: Rates and sizes.
+          description: The limits.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/LimitsResponse" }
@@ -645,12 +638,12 @@ paths:
     get:
       operationId: readConfig
       tags: [stream]
-      summary: Where the edges are
-      description: Takes no token. An SDK measures the edges that it names and connects to the nearest.
+      summary: Discover edges and identity providers
+      description: Requires no token. The SDKs measure the latency to each listed edge and connect to the nearest.
       security: []
       responses:
         "200":
-          description: The edges that take clients now.
+          description: The client configuration, including the edges that currently accept clients.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ConfigResponse" }
@@ -659,8 +652,8 @@ paths:
     post:
       operationId: createDevToken
       tags: [stream]
-      summary: An identity token for any user of a local mesh
-      description: Only in `hearth up`, and only from the same machine; everywhere else this path does not exist.
+      summary: Issue an identity token for any user of a local mesh
+      description: Available only under `hearth up`, and only to clients on the same machine. The route does not exist elsewhere.
       security: []
       requestBody:
         required: true
@@ -678,10 +671,10 @@ paths:
     get:
       operationId: listDevices
       tags: [devices]
-      summary: The user's devices in the region of this edge, and all that are registered for push
+      summary: List the caller's devices
       responses:
         "200":
-          description: Those that have names, the one seen last first.
+          description: The devices seen in this edge's region and all devices registered for push, most recently seen first. Devices without an id are omitted.
           content:
             application/json:
               schema:
@@ -695,29 +688,29 @@ paths:
                           type: object
                           required: [push]
                           properties:
-                            push: { type: [string, "null"], description: "The provider of its push registration: `fcm`, `apns` or `webpush`." }
+                            push: { type: [string, "null"], description: "The device's push provider: `fcm`, `apns` or `webpush`." }
         default: { $ref: "#/components/responses/Problem" }
   /v1/devices/{device_id}:
     delete:
       operationId: removeDevice
       tags: [devices]
-      summary: End the sessions of a device
-      description: At all edges of the region, with 4003. Its push registration goes too. Its tokens stay good. To ask again does no harm.
+      summary: Remove a device
+      description: Closes the device's sessions with code 4003 at every edge in the region and deletes its push registration. Its tokens remain valid. The request is idempotent.
       parameters:
         - name: device_id
           in: path
           required: true
           schema: { type: string, minLength: 1, maxLength: 128 }
       responses:
-        "204": { description: It has none any more. }
+        "204": { description: The device has no sessions. }
         default: { $ref: "#/components/responses/Problem" }
   # push
   /v1/devices/{device_id}/push:
     put:
       operationId: registerPush
       tags: [push]
-      summary: Say where a device receives pushes
-      description: Replaces the device's registration. A user has at most 16; one more replaces the oldest.
+      summary: Register a device for push notifications
+      description: Replaces the device's existing registration. A user can have 16 registrations; a further one replaces the oldest.
       parameters: &pushDevice
         - name: device_id
           in: path
@@ -733,12 +726,12 @@ paths:
                 preview: { $ref: "#/components/schemas/PushPreview" }
                 quiet_hours:
                   type: [object, "null"]
-                  description: The device gets no notification between these local times.
+                  description: The device receives no notifications between these local times.
                   required: [from, to, time_zone]
                   properties:
                     from: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
                     to: { type: string, pattern: "^[0-2][0-9]:[0-5][0-9]$" }
-                    time_zone: { type: string, description: "An IANA name, such as `Europe/Berlin`." }
+                    time_zone: { type: string, description: "An IANA time zone name, such as `Europe/Berlin`." }
               oneOf:
                 - type: object
                   required: [provider, token]
@@ -758,50 +751,50 @@ paths:
                     provider: { const: webpush }
                     subscription:
                       type: object
-                      description: The JSON of a browser's `PushSubscription`.
+                      description: A browser's `PushSubscription` as JSON.
                       required: [endpoint, keys]
                       properties:
-                        endpoint: { type: string, maxLength: 2048, description: A public HTTPS address. }
+                        endpoint: { type: string, maxLength: 2048, description: A public HTTPS URL. }
                         keys:
                           type: object
                           required: [p256dh, auth]
                           properties:
-                            p256dh: { type: string, description: "65 bytes, base64url." }
-                            auth: { type: string, description: "16 bytes, base64url." }
+                            p256dh: { type: string, description: The 65-byte public key in base64url. }
+                            auth: { type: string, description: The 16-byte authentication secret in base64url. }
       responses:
-        "204": { description: It is registered. }
+        "204": { description: The device is registered. }
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: unregisterPush
       tags: [push]
-      summary: Stop the pushes to a device
+      summary: Unregister a device from push notifications
       parameters: *pushDevice
       responses:
-        "204": { description: It has no registration. }
+        "204": { description: The device is not registered. }
         default: { $ref: "#/components/responses/Problem" }
   /v1/push/vapid:
     get:
       operationId: readVapidKey
       tags: [push]
-      summary: The key with which a browser subscribes
+      summary: Get the VAPID public key for Web Push subscriptions
       responses:
         "200":
-          description: The same at every edge.
+          description: The key, which is the same at every edge.
           content:
             application/json:
               schema:
                 type: object
                 required: [public_key]
                 properties:
-                  public_key: { type: string, description: "The `applicationServerKey`: a point of P-256, base64url." }
+                  public_key: { type: string, description: "The `applicationServerKey`, a P-256 point in base64url." }
         default: { $ref: "#/components/responses/Problem" }
   # search
   /v1/search:
     get:
       operationId: searchMessages
       tags: [search]
-      summary: Find messages that the caller may read
-      description: docs/search.md gives the syntax and the lags.
+      summary: Search the messages that the caller can read
+      description: The search guide describes the query syntax and indexing delay.
       parameters:
         - name: q
           in: query
@@ -810,11 +803,11 @@ paths:
           schema: { type: string, minLength: 1, maxLength: 256 }
         - { name: conversation_id, in: query, schema: { $ref: "#/components/schemas/ConversationId" } }
         - { name: sender, in: query, schema: { type: string, minLength: 1, maxLength: 128 } }
-        - { name: before_ms, in: query, description: Exclusive., schema: { type: integer, minimum: 0 } }
-        - { name: after_ms, in: query, description: Exclusive., schema: { type: integer, minimum: 0 } }
+        - { name: before_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, minimum: 0 } }
+        - { name: after_ms, in: query, description: "An exclusive bound, in Unix milliseconds.", schema: { type: integer, minimum: 0 } }
         - { name: order, in: query, schema: { type: string, enum: [newest, best], default: newest } }
-        - { name: limit, in: query, description: More than 100 counts as 100., schema: { type: integer, minimum: 1, default: 20 } }
-        - { name: cursor, in: query, description: The `next` of the page before., schema: { type: string } }
+        - { name: limit, in: query, description: The page size. Values above 100 are treated as 100., schema: { type: integer, minimum: 1, default: 20 } }
+        - { name: cursor, in: query, description: The `next` value from the previous page., schema: { type: string } }
       responses:
         "200":
           description: A page of hits.
@@ -826,10 +819,10 @@ paths:
     get:
       operationId: readSearchStatus
       tags: [search]
-      summary: The state of the nearest index, for tenant admins
+      summary: Get the status of the nearest search index (tenant admins)
       responses:
         "200":
-          description: Of the node that answers.
+          description: The status of the index on the responding node.
           content:
             application/json:
               schema:
@@ -838,19 +831,19 @@ paths:
                 properties:
                   engine: { type: string, enum: [embedded, opensearch] }
                   region: { type: string }
-                  generation: { type: integer, description: Rises with each rebuild. }
-                  current: { type: boolean, description: The index has caught up with the logs. }
+                  generation: { type: integer, description: Increases with each rebuild. }
+                  current: { type: boolean, description: Whether the index has caught up with the logs. }
                   rebuilding: { type: boolean }
         default: { $ref: "#/components/responses/Problem" }
   /v1/search/rebuild:
     post:
       operationId: rebuildSearch
       tags: [search]
-      summary: Rebuild the zone's indexes while queries go on, for tenant admins
-      description: At most once an hour.
+      summary: Rebuild the zone's search indexes (tenant admins)
+      description: Queries continue during the rebuild. Allowed at most once per hour.
       responses:
         "202":
-          description: The order is in the log.
+          description: The rebuild request was committed.
           content:
             application/json:
               schema:
@@ -864,13 +857,13 @@ paths:
     post:
       operationId: createMedia
       tags: [media]
-      summary: Announce a file and get the URLs for its upload
-      description: Send the whole file to `upload.url`, or each of `upload.parts` to its own URL. Then complete the upload.
+      summary: Start a file upload
+      description: Send the whole file to `upload.url`, or each of `upload.parts` to its own URL, and then complete the upload.
       parameters:
         - &media_proxy
           name: proxy
           in: query
-          description: The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges.
+          description: Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges.
           schema: { type: boolean }
       requestBody:
         required: true
@@ -879,7 +872,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateMedia" }
       responses:
         "201":
-          description: The upload.
+          description: The upload instructions.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/UploadResponse" }
@@ -888,8 +881,8 @@ paths:
     get:
       operationId: readMedia
       tags: [media]
-      summary: Describe a file and get the URLs for its download
-      description: For its owner, and for users who can see a message or an avatar with it. Others get `not_found`.
+      summary: Get a file's metadata and download URLs
+      description: Allowed for the uploader and for users who can see a message or avatar that uses the file. Other users get `not_found`.
       parameters:
         - &media_id { name: id, in: path, required: true, schema: { type: string, pattern: "^med_[0-9a-f]{32}$" } }
         - *media_proxy
@@ -904,12 +897,12 @@ paths:
     get:
       operationId: resumeUpload
       tags: [media]
-      summary: Get fresh URLs for an upload, and learn which parts have arrived
-      description: A completed upload is `conflict`.
+      summary: Resume an upload
+      description: Returns fresh URLs and marks the parts that were received. Fails with `conflict` if the upload is already complete.
       parameters: [*media_id, *media_proxy]
       responses:
         "200":
-          description: The upload.
+          description: The upload instructions.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/UploadResponse" }
@@ -919,7 +912,7 @@ paths:
       operationId: completeUpload
       tags: [media]
       summary: Complete an upload
-      description: It may be repeated. Missing bytes are `conflict`. While the state is `scanning`, ask again.
+      description: The request is idempotent. It fails with `conflict` if data is missing. Repeat it while the state is `scanning`.
       parameters: [*media_id, *media_proxy]
       responses:
         "200":
@@ -932,20 +925,20 @@ paths:
     get:
       operationId: readBlob
       tags: [media]
-      summary: Download by a signed URL
-      description: A `Range` header may name one range.
+      summary: Download a file with a signed URL
+      description: Supports a `Range` header with a single range.
       security: []
       parameters:
         - &blob_ticket { name: ticket, in: path, required: true, schema: { type: string } }
       responses:
         "200": { description: The file., content: { "*/*": {} } }
-        "206": { description: The range., content: { "*/*": {} } }
-        "416": { description: The range starts past the end. }
+        "206": { description: The requested range., content: { "*/*": {} } }
+        "416": { description: The range starts beyond the end of the file. }
         default: { $ref: "#/components/responses/Problem" }
     put:
       operationId: writeBlob
       tags: [media]
-      summary: Upload by a signed URL
+      summary: Upload data with a signed URL
       security: []
       parameters: [*blob_ticket]
       requestBody:
@@ -953,15 +946,15 @@ paths:
           application/octet-stream:
             schema: { type: string, format: binary }
       responses:
-        "200": { description: The bytes are stored. }
+        "200": { description: The data was stored. }
         default: { $ref: "#/components/responses/Problem" }
   # hooks
   /v1/conversations/{id}/hooks:
     post:
       operationId: createHook
       tags: [hooks]
-      summary: Make an incoming webhook
-      description: Admins and owners of a group or channel may. The URL is shown once.
+      summary: Create an incoming webhook
+      description: Requires the admin or owner role in a group or channel. The URL is returned only once.
       parameters:
         - $ref: "#/components/parameters/ConversationId"
       requestBody:
@@ -970,7 +963,7 @@ paths:
             schema: { $ref: "#/components/schemas/Named" }
       responses:
         "201":
-          description: The hook, with its URL.
+          description: The webhook, including its URL.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Hook" }
@@ -983,7 +976,7 @@ paths:
         - $ref: "#/components/parameters/ConversationId"
       responses:
         "200":
-          description: The hooks, without their URLs.
+          description: The webhooks, without their URLs.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/HookList" }
@@ -998,18 +991,18 @@ paths:
         - { name: hook_id, in: path, required: true, schema: { type: string, minLength: 1 } }
       responses:
         "204":
-          description: Its URL no longer works.
+          description: The webhook was deleted and its URL no longer works.
         default: { $ref: "#/components/responses/Problem" }
   /v1/hooks/{secret}:
     post:
       operationId: postToHook
       tags: [hooks]
-      summary: Post as a hook
-      description: The URL is the credential. The JSON may also come in the form field `payload`.
+      summary: Post a message through an incoming webhook
+      description: The URL is the credential. The JSON can also be sent in the form field `payload`.
       security: []
       parameters:
         - { name: secret, in: path, required: true, schema: { type: string, minLength: 1 } }
-        - { name: Idempotency-Key, in: header, description: Counts as `client_msg_id`., schema: { type: string } }
+        - { name: Idempotency-Key, in: header, description: Used as the `client_msg_id`., schema: { type: string } }
       requestBody:
         required: true
         content:
@@ -1017,7 +1010,7 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The ack, or `ok` for a body of Slack's shape.
+          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
@@ -1028,13 +1021,13 @@ paths:
     post:
       operationId: postToHookWithSuffix
       tags: [hooks]
-      summary: Post as a hook
-      description: For senders that append `/slack` or `/discord`. The body decides how it is read.
+      summary: Post a message through an incoming webhook
+      description: For senders that append `/slack` or `/discord` to the URL. The format is detected from the body.
       security: []
       parameters:
         - { name: secret, in: path, required: true, schema: { type: string, minLength: 1 } }
         - { name: format, in: path, required: true, schema: { type: string, minLength: 1 } }
-        - { name: Idempotency-Key, in: header, description: Counts as `client_msg_id`., schema: { type: string } }
+        - { name: Idempotency-Key, in: header, description: Used as the `client_msg_id`., schema: { type: string } }
       requestBody:
         required: true
         content:
@@ -1042,7 +1035,7 @@ paths:
             schema: { $ref: "#/components/schemas/HookPost" }
       responses:
         "200":
-          description: The ack, or `ok` for a body of Slack's shape.
+          description: The acknowledgement, or the text `ok` for a request in Slack's or Discord's format.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AckPayload" }
@@ -1053,8 +1046,8 @@ paths:
     post:
       operationId: subscribe
       tags: [hooks]
-      summary: Make an outgoing webhook
-      description: Members may subscribe to a conversation, and tenant admins to all. The secret is shown once.
+      summary: Create an outgoing webhook
+      description: Members can subscribe to a conversation, and tenant admins to the whole tenant. The secret is returned only once.
       requestBody:
         required: true
         content:
@@ -1062,7 +1055,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateSubscription" }
       responses:
         "201":
-          description: The subscription, with its secret.
+          description: The subscription, including its secret.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Subscription" }
@@ -1073,7 +1066,7 @@ paths:
       summary: List outgoing webhooks
       responses:
         "200":
-          description: The caller's own; for a tenant admin, all.
+          description: The caller's subscriptions, or all subscriptions for a tenant admin.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/SubscriptionList" }
@@ -1087,18 +1080,18 @@ paths:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
       responses:
         "204":
-          description: No further attempt begins.
+          description: The subscription was deleted, and no further deliveries start.
         default: { $ref: "#/components/responses/Problem" }
   /v1/subscriptions/{id}/test:
     post:
       operationId: testSubscription
       tags: [hooks]
-      summary: Send one test event
+      summary: Send a test event
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
       responses:
         "200":
-          description: How the attempt ended.
+          description: The result of the delivery attempt.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/SubscriptionTest" }
@@ -1107,12 +1100,12 @@ paths:
     get:
       operationId: listDeadLetters
       tags: [hooks]
-      summary: List the events that were given up
+      summary: List events that could not be delivered
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, minLength: 1 } }
       responses:
         "200":
-          description: The last 200 ranges, oldest first.
+          description: The 200 most recent ranges of events, oldest first.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/DeadLetterList" }
@@ -1121,15 +1114,15 @@ paths:
     post:
       operationId: createBot
       tags: [hooks]
-      summary: Make a bot
-      description: For tenant admins. The token is shown once.
+      summary: Create a bot
+      description: Requires the `tenant_admin` role. The token is returned only once.
       requestBody:
         content:
           application/json:
             schema: { $ref: "#/components/schemas/Named" }
       responses:
         "201":
-          description: The bot, with its token.
+          description: The bot, including its token.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Bot" }
@@ -1138,7 +1131,7 @@ paths:
       operationId: listBots
       tags: [hooks]
       summary: List bots
-      description: For tenant admins.
+      description: Requires the `tenant_admin` role.
       responses:
         "200":
           description: The bots, without their tokens.
@@ -1151,19 +1144,19 @@ paths:
       operationId: deleteBot
       tags: [hooks]
       summary: Delete a bot
-      description: For tenant admins.
+      description: Requires the `tenant_admin` role.
       parameters:
         - { name: user, in: path, required: true, schema: { type: string, minLength: 1 } }
       responses:
         "204":
-          description: Its token, sessions and subscriptions end.
+          description: The bot was deleted, along with its token, sessions and subscriptions.
         default: { $ref: "#/components/responses/Problem" }
   # moderation
   /v1/reports:
     post:
       operationId: createReport
       tags: [moderation]
-      summary: Report a message that the caller may read
+      summary: Report a message to the moderators
       requestBody:
         required: true
         content:
@@ -1171,7 +1164,7 @@ paths:
             schema: { $ref: "#/components/schemas/CreateReport" }
       responses:
         "201":
-          description: Moderators have it, with a copy of the message. A repeat has the same id.
+          description: The report was filed with a copy of the message. A repeated report returns the same id.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ReportCreated" }
@@ -1180,14 +1173,14 @@ paths:
     get:
       operationId: readReports
       tags: [moderation]
-      summary: Reports, newest first (moderators)
+      summary: List reports, newest first (moderators)
       parameters:
         - { name: state, in: query, schema: { type: string, enum: [open, resolved] } }
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
         - { name: cursor, in: query, schema: { type: string } }
       responses:
         "200":
-          description: A page. With `state` it may be empty before the end.
+          description: A page of reports. When filtering by `state`, a page can be empty even though more pages follow.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ReportPage" }
@@ -1196,7 +1189,7 @@ paths:
     post:
       operationId: resolveReport
       tags: [moderation]
-      summary: Act on a report (moderators)
+      summary: Resolve a report (moderators)
       parameters:
         - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
       requestBody:
@@ -1206,7 +1199,7 @@ paths:
             schema: { $ref: "#/components/schemas/ResolveReport" }
       responses:
         "200":
-          description: The report after the action.
+          description: The updated report.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/ReportView" }
@@ -1220,16 +1213,16 @@ paths:
         - { name: id, in: path, required: true, schema: { type: string, pattern: "^[0-9]{1,10}-[0-9a-f]{32}$" } }
       responses:
         "204":
-          description: The report stays without it.
+          description: The evidence was erased. The report itself is kept.
         default: { $ref: "#/components/responses/Problem" }
   /v1/moderation/suspensions:
     get:
       operationId: readSuspensions
       tags: [moderation]
-      summary: The suspensions in force (moderators)
+      summary: List active suspensions (moderators)
       responses:
         "200":
-          description: All of them.
+          description: The complete list.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/SuspensionList" }
@@ -1248,7 +1241,7 @@ paths:
             schema: { $ref: "#/components/schemas/SuspendUser" }
       responses:
         "200":
-          description: Every edge keeps them out within about 3 s.
+          description: The user is suspended. All edges enforce this within about 3 seconds.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/Suspension" }
@@ -1261,16 +1254,16 @@ paths:
         - $ref: "#/components/parameters/UserId"
       responses:
         "204":
-          description: Every edge admits them within about 3 s.
+          description: The suspension was lifted. All edges admit the user again within about 3 seconds.
         default: { $ref: "#/components/responses/Problem" }
   /v1/moderation/rules:
     get:
       operationId: readRules
       tags: [moderation]
-      summary: The automatic rules (tenant admins)
+      summary: Get the automatic rules (tenant admins)
       responses:
         "200":
-          description: All of them.
+          description: The complete list.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/RuleList" }
@@ -1286,7 +1279,7 @@ paths:
             schema: { $ref: "#/components/schemas/RuleList" }
       responses:
         "200":
-          description: They apply to every later message and edit.
+          description: The new rules, which apply to all later messages and edits.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/RuleList" }
@@ -1295,13 +1288,13 @@ paths:
     get:
       operationId: readAudit
       tags: [moderation]
-      summary: The audit stream, newest first (moderators)
+      summary: List audit entries, newest first (moderators)
       parameters:
         - { name: limit, in: query, schema: { type: integer, minimum: 1, maximum: 50, default: 50 } }
         - { name: cursor, in: query, schema: { type: string } }
       responses:
         "200":
-          description: A page.
+          description: The requested page.
           content:
             application/json:
               schema: { $ref: "#/components/schemas/AuditPage" }
@@ -1310,27 +1303,27 @@ paths:
   /healthz:
     servers: &admin
       - url: "{admin}"
-        description: The admin listener of one process. Keep it inside.
+        description: The admin listener of one process. Do not expose it publicly.
         variables:
           admin:
             default: http://127.0.0.1:9400
     get:
       operationId: readHealth
       tags: [admin]
-      summary: The process lives
+      summary: Check liveness
       security: []
       responses:
-        "200": { description: It does. }
+        "200": { description: The request succeeded. }
   /readyz:
     servers: *admin
     get:
       operationId: readReadiness
       tags: [admin]
-      summary: The process wants work
+      summary: Check readiness
       security: []
       responses:
         "200":
-          description: Send it work.
+          description: The node is ready for traffic.
           content: &readiness
             application/json:
               schema:
@@ -1338,96 +1331,96 @@ paths:
                 required: [ready, reasons]
                 properties:
                   ready: { type: boolean }
-                  reasons: { type: array, items: { type: string }, description: "Why not; remarks, when it is ready." }
+                  reasons: { type: array, items: { type: string }, description: "The reasons why the node is not ready, or warnings if it is." }
         "503":
-          description: It is starting, draining, ending or cut off; the reasons say which.
+          description: The node is starting, draining, shutting down or isolated. See `reasons`.
           content: *readiness
   /status:
     servers: *admin
     get:
       operationId: readStatus
       tags: [admin]
-      summary: How the process stands
-      description: "The fields of one node. `hearth up` shows a core of the region, and adds the region's `name`, `zones`, `nodes`, `store` and `cut_from`."
+      summary: Get the node's status
+      description: Describes one node. `hearth up` describes one of the region's cores and adds the region's `name`, `zones`, `nodes`, `store` and `cut_from`.
       security: []
       responses:
         "200":
-          description: As it is at this moment. More fields may come.
+          description: The current status. Later versions may add fields.
           content:
             application/json:
               schema:
                 type: object
                 required: [node, id, region, role, version, state, draining, ready, reasons, peers_up, peers_missing]
                 properties:
-                  node: { type: string, description: "Such as `eu-west/core/1`." }
-                  id: { type: string, description: "The same inside and in its certificate, such as `r1/core/1`." }
+                  node: { type: string, description: "The node's name, such as `eu-west/core/1`." }
+                  id: { type: string, description: "The node's id as it appears in its certificate, such as `r1/core/1`." }
                   region: { type: string }
                   role: { type: string, enum: [core, edge, worker] }
                   version: { type: string }
                   state: { type: string, enum: [starting, serving, draining, drained, ending, killed] }
-                  draining: { type: boolean, description: "It gives away what it has, or has done so." }
+                  draining: { type: boolean, description: Whether the node is draining or drained. }
                   ready: { type: boolean }
                   reasons: { type: array, items: { type: string } }
                   peers_up:
                     type: array
-                    description: Other nodes that are alive.
+                    description: The peers that are alive.
                     items:
                       type: object
                       required: [node, draining]
                       properties:
                         node: { type: string }
                         draining: { type: boolean }
-                        features: { type: string, description: "What it can do, as in `moves`. When there is a direct link." }
-                        rtt_ms: { type: number, description: "When there is a direct link." }
-                  peers_missing: { type: array, items: { type: string }, description: "Nodes of `nodes.toml` that are not alive." }
+                        features: { type: string, description: "The peer's features, such as `moves`. Present if there is a direct link." }
+                        rtt_ms: { type: number, description: The round-trip time. Present if there is a direct link. }
+                  peers_missing: { type: array, items: { type: string }, description: The nodes in `nodes.toml` that are not alive. }
                   shards:
                     type: array
-                    description: "Cores: every shard that it serves or may have to serve."
+                    description: Cores only. The shards that the node serves or could take over.
                     items:
                       type: object
                       required: [shard, stage, owner, epoch, committed, projected]
                       properties:
                         shard: { type: string }
                         stage: { type: string, enum: [starting, elsewhere, claiming, serving, handing-over] }
-                        owner: { type: [string, "null"], description: As far as it knows. }
-                        epoch: { type: integer, description: The last term in which it served the shard; 0 if it never did. }
-                        committed: { type: [integer, "null"], description: The highest slot that it has acknowledged. }
+                        owner: { type: [string, "null"], description: The shard's owner according to this node. }
+                        epoch: { type: integer, description: "The last epoch in which this node served the shard, or 0 if it never has." }
+                        committed: { type: [integer, "null"], description: The highest acknowledged slot. }
                         projected: { type: [integer, "null"] }
-                        forks: { type: integer, description: "Lost regions that still hold what is to be salvaged of it; left out when there are none." }
+                        forks: { type: integer, description: Number of lost regions that still hold changes to salvage. Omitted if there are none. }
                   replication:
                     type: array
-                    description: "Cores: the single-region shards of other regions that it replicates."
+                    description: Cores only. The single-region shards that the node replicates from other regions.
                     items:
                       type: object
                       required: [shard, lag_frames, last_ts_ms]
                       properties:
                         shard: { type: string }
-                        lag_frames: { type: integer, description: Acknowledged frames that are not here yet. }
-                        last_ts_ms: { type: [integer, "null"], description: When the last one that is here was ordered. }
-                  sessions: { type: integer, description: "Edges: open sessions." }
+                        lag_frames: { type: integer, description: Number of acknowledged frames that have not been replicated yet. }
+                        last_ts_ms: { type: [integer, "null"], description: "When the latest replicated frame was ordered, in Unix milliseconds." }
+                  sessions: { type: integer, description: Edges only. Number of open sessions. }
                   links:
                     type: array
-                    description: "Edges: the shards that it has asked so far."
+                    description: Edges only. The shards to which the edge has sent requests.
                     items:
                       type: object
                       required: [shard, owner, pending, watched]
                       properties:
                         shard: { type: string }
                         owner: { type: [string, "null"] }
-                        pending: { type: integer, description: Requests without an answer. }
-                        watched: { type: integer, description: Conversations. }
+                        pending: { type: integer, description: Number of requests that await a response. }
+                        watched: { type: integer, description: Number of watched conversations. }
   /drain:
     servers: *admin
     post:
       operationId: drainNode
       tags: [admin]
-      summary: Give away shards or sessions, and take nothing new
-      description: "Only nodes of a real deployment have this route. `/status` tells how far it is."
+      summary: Drain the node
+      description: The node hands over its shards or sessions and accepts no new work. `/status` reports progress. Not available under `hearth up`.
       security: &operators
         - operatorToken: []
       responses:
         "202":
-          description: It has begun, or did before.
+          description: Draining has started or was already in progress.
           content: &draining
             application/json:
               schema:
@@ -1436,7 +1429,7 @@ paths:
                 properties:
                   draining: { type: boolean }
         "401": &refused
-          description: Not done; the message says why and what to do.
+          description: The request failed. The message gives the reason and a remedy.
           content:
             application/json:
               schema:
@@ -1451,11 +1444,11 @@ paths:
     post:
       operationId: undrainNode
       tags: [admin]
-      summary: Take work again
+      summary: Stop draining and accept work again
       security: *operators
       responses:
         "200":
-          description: It does.
+          description: The request succeeded.
           content: *draining
         "401": *refused
         "403": *refused
@@ -1465,8 +1458,8 @@ paths:
     post:
       operationId: moveConversation
       tags: [admin]
-      summary: Give a conversation another home while people write in it
-      description: "Of any core of its zone. Answers when the new home serves it; what takes longer than 60 s goes on by itself."
+      summary: Move a conversation to another home region without downtime
+      description: Send this to any core in the conversation's zone. Returns once the new home serves the conversation. A move that takes longer than 60 seconds continues in the background.
       security: *operators
       parameters:
         - name: id
@@ -1476,11 +1469,11 @@ paths:
         - name: region
           in: path
           required: true
-          description: As the world file names it.
+          description: The region's name in the world file.
           schema: { type: string }
       responses:
         "200":
-          description: It lives there.
+          description: The conversation was moved.
           content:
             application/json:
               schema:
@@ -1490,7 +1483,7 @@ paths:
                   conversation_id: { type: string }
                   region: { type: string }
                   shard: { type: string }
-                  moves: { type: integer, description: How often it has moved so far. }
+                  moves: { type: integer, description: Number of times the conversation has moved. }
         "401": *refused
         "403": *refused
         "409": *refused
@@ -1499,22 +1492,22 @@ paths:
     post:
       operationId: failRegionOver
       tags: [admin]
-      summary: Let other regions serve what lives in a region in class `region`
-      description: "Of a core of another region. Answers when they do, or, of a lost region whose loss nobody accepts, what would be missing."
+      summary: Fail over a region's single-region conversations
+      description: Send this to a core in another region. Returns once other regions serve the conversations. If the region is down and `accept_loss` is not set, returns the possible data loss instead.
       security: *operators
       parameters:
         - name: region
           in: path
           required: true
-          description: As the world file names it.
+          description: The region's name in the world file.
           schema: { type: string }
         - name: accept_loss
           in: query
-          description: The region is lost, and what had not come over may be missing until it returns.
+          description: Confirms that the region is down, and accepts that unreplicated changes may be missing until it returns.
           schema: { type: boolean, default: false }
       responses:
         "200": &failed
-          description: How it stands with each shard.
+          description: The state of each shard.
           content:
             application/json:
               schema:
@@ -1522,9 +1515,9 @@ paths:
                 required: [region, zones, decided, planned, shards]
                 properties:
                   region: { type: string }
-                  zones: { type: array, items: { type: string }, description: In which it was decided. }
-                  decided: { type: boolean, description: "False: the region is lost, and nothing has changed." }
-                  planned: { type: boolean, description: Every shard was handed over in order. }
+                  zones: { type: array, items: { type: string }, description: The zones in which the decision was committed. }
+                  decided: { type: boolean, description: False if the region is down and nothing was changed. }
+                  planned: { type: boolean, description: Whether every shard was handed over gracefully. }
                   shards:
                     type: array
                     items:
@@ -1533,9 +1526,9 @@ paths:
                       properties:
                         shard: { type: string }
                         owner: { type: [string, "null"] }
-                        missing_frames_min: { type: integer, description: At least so many acknowledged frames are missing. }
-                        window_ms: { type: [integer, "null"], description: For so long nothing has come over. }
-                        since_ms: { type: [integer, "null"], description: "The same as a moment, milliseconds since 1970." }
+                        missing_frames_min: { type: integer, description: A lower bound on the number of acknowledged frames that are missing. }
+                        window_ms: { type: [integer, "null"], description: "Time since the last replication, in milliseconds." }
+                        since_ms: { type: [integer, "null"], description: "The start of that window, in Unix milliseconds." }
         "401": *refused
         "403": *refused
         "409": *refused
@@ -1544,14 +1537,14 @@ paths:
     post:
       operationId: failRegionBack
       tags: [admin]
-      summary: Let a region that was failed over serve again what lives there
-      description: "Of a core of another region. Waits until the region has caught up; nothing is lost by it."
+      summary: Return a failed-over region's conversations to it
+      description: Send this to a core in another region. Waits until the region has caught up, so no data is lost.
       security: *operators
       parameters:
         - name: region
           in: path
           required: true
-          description: As the world file names it.
+          description: The region's name in the world file.
           schema: { type: string }
       responses:
         "200": *failed
@@ -1563,44 +1556,44 @@ paths:
     post:
       operationId: reloadNode
       tags: [admin]
-      summary: Read its files again
+      summary: Reload the node's configuration files
       security: *operators
       responses:
         "200":
-          description: All of it was taken.
+          description: All changes were applied.
           content: &reloaded
             application/json:
               schema:
                 type: object
                 required: [taken, refused]
                 properties:
-                  taken: { type: array, items: { type: string }, description: What holds from now on. }
-                  refused: { type: array, items: { type: string }, description: "What stays as it was, with the reason and the cure." }
+                  taken: { type: array, items: { type: string }, description: The changes that were applied. }
+                  refused: { type: array, items: { type: string }, description: "The changes that were rejected, each with a reason and a remedy." }
         "401": *refused
         "403": *refused
         "409":
-          description: Something was refused.
+          description: At least one change was rejected.
           content: *reloaded
   /sessions/end:
     servers: *admin
     post:
       operationId: endSessions
       tags: [admin]
-      summary: End the sessions of a tenant, or of one of its users, at this edge
+      summary: End the sessions of a tenant or user at this edge
       security: *operators
       parameters:
         - { name: tenant, in: query, required: true, schema: { type: string } }
         - { name: user, in: query, schema: { type: string } }
       responses:
         "200":
-          description: They are closed with 4001.
+          description: The sessions were closed with code 4001.
           content:
             application/json:
               schema:
                 type: object
                 required: [sessions]
                 properties:
-                  sessions: { type: integer, description: How many there were. }
+                  sessions: { type: integer, description: Number of closed sessions. }
         "401": *refused
         "403": *refused
         "409": *refused
@@ -1609,7 +1602,7 @@ paths:
     get:
       operationId: readMetrics
       tags: [admin]
-      summary: Figures for Prometheus
+      summary: Get Prometheus metrics
       security: []
       responses:
         "200":
@@ -1622,18 +1615,18 @@ paths:
     get:
       operationId: findConsole
       tags: [admin]
-      summary: The way to the console
+      summary: Redirect to the console
       security: []
       responses:
         "307":
-          description: "To `/console/`."
+          description: Redirects to `/console/`.
         default: *refused
   /console/:
     servers: *admin
     get:
       operationId: readConsole
       tags: [admin]
-      summary: The page of the console
+      summary: Get the console's HTML page
       security: []
       responses:
         "200":
@@ -1647,7 +1640,7 @@ paths:
     get:
       operationId: readConsoleFile
       tags: [admin]
-      summary: A file of that page
+      summary: Get a static asset of the console
       security: []
       parameters:
         - { name: file, in: path, required: true, schema: { type: string } }
@@ -1660,11 +1653,11 @@ paths:
     get:
       operationId: readMesh
       tags: [admin]
-      summary: The whole mesh
+      summary: Get a snapshot of the mesh
       security: []
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: object }
@@ -1674,11 +1667,11 @@ paths:
     get:
       operationId: watchMesh
       tags: [admin]
-      summary: The whole mesh, live
+      summary: Stream live updates of the mesh
       security: []
       responses:
         "200":
-          description: "Events `snapshot`, `patch`, `event` and `order`."
+          description: Server-sent events of the types `snapshot`, `patch`, `event` and `order`.
           content:
             text/event-stream:
               schema: { type: string }
@@ -1688,14 +1681,14 @@ paths:
     get:
       operationId: listMeshEvents
       tags: [admin]
-      summary: What the nodes have seen and done
+      summary: List recent mesh events
       security: []
       parameters:
         - { name: after, in: query, schema: { type: integer } }
         - { name: limit, in: query, schema: { type: integer } }
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: array, items: { type: object } }
@@ -1705,13 +1698,13 @@ paths:
     get:
       operationId: readMeshHistory
       tags: [admin]
-      summary: Figures of each second
+      summary: Get per-second metrics history
       security: []
       parameters:
         - { name: window_s, in: query, schema: { type: integer } }
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: array, items: { type: object } }
@@ -1721,11 +1714,11 @@ paths:
     get:
       operationId: readMeshLatency
       tags: [admin]
-      summary: Latency from edge regions to homes
+      summary: Get the latency from edge regions to home regions
       security: []
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: array, items: { type: object } }
@@ -1735,13 +1728,13 @@ paths:
     get:
       operationId: readOrder
       tags: [admin]
-      summary: One order
+      summary: Get an admin command
       security: []
       parameters:
         - { name: id, in: path, required: true, schema: { type: integer } }
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: object }
@@ -1751,11 +1744,11 @@ paths:
     get:
       operationId: listOrders
       tags: [admin]
-      summary: The orders that this console has taken
+      summary: List the admin commands submitted to this console
       security: []
       responses:
         "200":
-          description: "docs/console.md lists the fields."
+          description: The console guide describes the fields.
           content:
             application/json:
               schema: { type: array, items: { type: object } }
@@ -1763,7 +1756,7 @@ paths:
     post:
       operationId: giveOrder
       tags: [admin]
-      summary: Give an order, or ask what it would do
+      summary: Submit an admin command, or preview it with a dry run
       security: *operators
       requestBody:
         required: true
@@ -1778,13 +1771,13 @@ paths:
                 region: { type: string }
                 node: { type: string }
                 conversation: { type: string }
-                to: { type: string, description: A region. }
+                to: { type: string, description: The target region. }
                 accept_loss: { type: boolean }
                 dry_run: { type: boolean }
-                reason: { type: string, maxLength: 200, description: "Required, except in a dry run." }
+                reason: { type: string, maxLength: 200, description: The reason for the command. Required except in a dry run. }
       responses:
-        "200": { description: "Of a dry run: `{plan}`. Nothing has changed." }
-        "202": { description: "`{order}`. It is being carried out." }
+        "200": { description: "The result of a dry run, `{plan}`. Nothing was changed." }
+        "202": { description: "The command was accepted and is running. The body is `{order}`." }
         default: *refused
 components:
   securitySchemes:
@@ -1792,16 +1785,16 @@ components:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: "Of the tenant's identity provider, or of `hearth token`. Claims: `iss`, `aud` = `hearth`, `sub` = the user, `tenant`, `exp`, `iat`, optional `device`. EdDSA, ES256 or RS256, pinned by the key."
+      description: A token from the tenant's identity provider or from `hearth token`. Its claims are `iss`, `aud` (`hearth`), `sub` (the user id), `tenant`, `exp`, `iat` and optionally `device`. The key determines the algorithm, which is EdDSA, ES256 or RS256.
     streamToken:
       type: http
       scheme: bearer
       bearerFormat: JWT
-      description: Of `POST /v1/ws/token`.
+      description: A token from `POST /v1/ws/token`.
     operatorToken:
       type: http
       scheme: bearer
-      description: "What stands in the file that `[admin] token_file` of the node names."
+      description: The content of the file named by the node's `[admin] token_file`.
   parameters:
     InviteCode:
       name: code
@@ -1812,17 +1805,17 @@ components:
     AtLeastVer:
       name: at_least_ver
       in: query
-      description: The last `ver` that the client knows. The answer is no older.
+      description: The latest `ver` that the client has seen. The response is at least this recent.
       schema: { type: integer, minimum: 0, maximum: 18446744073709551615 }
     Presence:
       name: presence
       in: query
-      description: How others see this device; `online` when not given.
+      description: The presence of this device. Defaults to `online`.
       schema: { type: string, enum: [online, away, dnd, invisible] }
     Device:
       name: device_id
       in: query
-      description: The device, when the token names none.
+      description: The device id, used if the token has none.
       schema: { type: string, minLength: 1, maxLength: 128 }
     ConversationId:
       name: id
@@ -1833,24 +1826,24 @@ components:
       name: user
       in: path
       required: true
-      description: 1..128 bytes. One with a slash is written with `%2F`.
+      description: A user id of 1 to 128 bytes. Encode a slash as `%2F`.
       schema: { type: string, minLength: 1, maxLength: 128, pattern: "^[A-Za-z0-9_@-][A-Za-z0-9._@-]*$" }
     Seq:
       name: seq
       in: path
       required: true
-      description: Number of the message.
+      description: The `seq` of the message.
       schema: { type: integer, minimum: 1, maximum: 18446744073709551615 }
     Emoji:
       name: emoji
       in: path
       required: true
-      description: 1..64 bytes of UTF-8 without control characters.
+      description: The reaction, 1 to 64 bytes of UTF-8 without control characters.
       schema: { type: string, minLength: 1, maxLength: 64, pattern: "^[^\\x00-\\x1f\\x7f-\\x9f/]+$" }
     ClientMsgId:
       name: client_msg_id
       in: query
-      description: The caller's own name for the change. Repeated under one name it is one change.
+      description: An idempotency key. Retries with the same key are deduplicated.
       schema: { type: string, pattern: "^[A-Za-z0-9_-]{1,64}$" }
     Limit:
       name: limit
@@ -1858,813 +1851,23 @@ components:
       schema: { type: integer, minimum: 1, maximum: 200, default: 50 }
   responses:
     Ack:
-      description: The change is durable at the class that the answer names.
+      description: The change was committed with the durability stated in the response.
       content:
         application/json:
           schema: { $ref: "#/components/schemas/AckPayload" }
     Problem:
-      description: It was not done, or (`home_unavailable`) it is unknown whether it was.
+      description: The request failed and had no effect, except with `home_unavailable`, where the outcome is unknown.
       headers:
         Retry-After:
-          description: Seconds; with 429 and 503.
+          description: The delay before retrying, in seconds. Sent with 429 and 503.
           schema: { type: integer }
       content:
         application/problem+json:
           schema: { $ref: "#/components/schemas/Problem" }
   schemas:
-    ConversationId:
-      type: string
-      pattern: ^cnv_[a-z2-7]{37}$
-      description: Opaque to clients. Inside it stand kind, zone, durability class, birth region and birth shard.
-      examples: [cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6]
-    ConversationKind:
-      type: string
-      enum: [group, direct, user, people, channel, registry]
-      description: "`user` is a user's own stream, `people` a tenant's directory; neither ever shows in an inbox."
-    Durability:
-      type: string
-      enum: [region, multi-region]
-      description: "`region`: a quorum inside the home datacenter. `multi-region`: a quorum across the zone's datacenters."
-    Role:
-      type: string
-      enum: [member, admin, owner]
-    PostPolicy:
-      type: string
-      enum: [all, admins]
-      description: "Who posts. `all`: every member. `admins`: admins and owners."
-    JoinPolicy:
-      type: string
-      enum: [invite, link]
-      description: "Who makes invite links. `invite`: admins and owners. `link`: every member."
-    ErrorCode:
-      type: string
-      description: For programs. `protocol.md` says what each means.
-      enum:
-        - bad_frame
-        - unknown_type
-        - too_large
-        - unauthenticated
-        - token_expired
-        - forbidden
-        - not_a_member
-        - blocked
-        - not_found
-        - bad_request
-        - rate_limited
-        - quota_exceeded
-        - client_msg_id_reused
-        - invite_expired
-        - invite_used_up
-        - unsupported
-        - conflict
-        - resume_invalid
-        - cursor_expired
-        - home_unavailable
-        - residency_denied
-        - wrong_zone
-        - draining
-        - overloaded
-        - internal
-    StreamTokenRequest:
-      type: object
-      additionalProperties: false
-      properties:
-        device_id:
-          type: [string, "null"]
-          minLength: 1
-          maxLength: 128
-          # No control characters, none that turn the direction of text or break lines, no non-characters.
-          pattern: &printable "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"
-          description: The device that the stream is for; 1..128 bytes. Without it, the device of the identity token, or one that the edge draws.
-      examples:
-        - device_id: phone-1
-    StreamTokenResponse:
-      type: object
-      required: [token, expires_at_ms, url]
-      properties:
-        token: { type: string, description: The stream token. }
-        expires_at_ms: { type: integer, description: Milliseconds since 1970. }
-        url: { type: string, description: Where to open the stream. }
-      examples:
-        - token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl
-          expires_at_ms: 1767225660000
-          url: ws://127.0.0.1:8080/v1/stream
-    OpenConversation:
-      type: object
-      additionalProperties: false
-      required: [kind, user_id]
-      properties:
-        kind:
-          $ref: "#/components/schemas/ConversationKind"
-          description: Only `direct`.
-        user_id: { type: string, minLength: 1, maxLength: 128, pattern: *printable, description: "The other, not oneself." }
-      examples:
-        - kind: direct
-          user_id: bob
-    CreateGroup:
-      type: object
-      additionalProperties: false
-      required: [name]
-      properties:
-        name: { type: string, minLength: 1, maxLength: 256, pattern: *printable, description: 1..256 bytes. }
-        members:
-          type: array
-          items: &user { type: string, minLength: 1, maxLength: 128, pattern: *printable }
-          maxItems: 1000
-          description: Users besides the caller. May be empty.
-        kind:
-          anyOf:
-            - $ref: "#/components/schemas/ConversationKind"
-            - type: "null"
-          enum: [group, channel, null]
-          description: A group (also when absent) has up to 10,000 members. A channel has up to 1,000,000, who do not see each other.
-        home_region: { type: [string, "null"], description: By name. When absent, the nearest region in the tenant's zone. }
-        durability:
-          anyOf:
-            - $ref: "#/components/schemas/Durability"
-            - type: "null"
-          description: When absent, the tenant's class.
-      examples:
-        - name: lighthouse keepers
-          members: [bob, carol]
-          kind: group
-          home_region: us-east
-          durability: multi-region
-    ChangeMembers:
-      type: object
-      additionalProperties: false
-      properties:
-        add: { type: array, items: *user, description: Come in as members. }
-        remove: { type: array, items: *user, description: Go out. }
-        roles:
-          type: object
-          propertyNames: *user
-          additionalProperties: { $ref: "#/components/schemas/Role" }
-          description: Users who get this role.
-      examples:
-        - add: [dave]
-          remove: [bob]
-          roles: { carol: admin }
-    PostMessage:
-      type: object
-      additionalProperties: false
-      required: [conversation_id, client_msg_id, body]
-      properties:
-        conversation_id: { type: string, pattern: "^cnv_[a-z2-7]{37}$", description: Where. }
-        client_msg_id:
-          type: string
-          pattern: ^[A-Za-z0-9_-]{1,64}$
-          description: The sender's own name for the message. Remembered 30 days.
-        body: { type: string, maxLength: 16384, description: Up to 16384 bytes of UTF-8. Empty only with attachments. }
-        reply_to: { type: [integer, "null"], minimum: 1, maximum: 18446744073709551615, description: The seq that it replies to. }
-        thread: { type: [integer, "null"], minimum: 1, maximum: 18446744073709551615, description: The seq that started its thread. }
-        mentions: { type: array, items: *user, maxItems: 64, description: Users who are meant. }
-        meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
-        attachments: { type: array, items: { $ref: "#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Ready files that the sender may read. }
-      examples:
-        - conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          client_msg_id: a-1
-          body: The lamp is lit.
-          mentions: [bob]
-          meta: { mood: calm }
-    AckPayload:
-      type: object
-      required: [seq, epoch, ts_ms, durability, duplicate]
-      properties:
-        message_id: { type: string, description: "Of a new message, the same for every retry." }
-        seq: { type: integer, description: Number of the message in its conversation, dense from 1. }
-        ver: { type: integer, description: "Number of the change in its conversation, dense from 1. Absent where an older node decided it." }
-        epoch: { type: integer, description: The term in which it was committed. Never falls within a conversation. }
-        ts_ms: { type: integer, description: "When it was ordered, milliseconds since 1970." }
-        durability:
-          $ref: "#/components/schemas/Durability"
-          description: How far the message is durable now.
-        duplicate: { type: boolean, description: An earlier send with this client_msg_id counted. }
-      examples:
-        - message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa
-          seq: 42
-          ver: 45
-          epoch: 3
-          ts_ms: 1767225600123
-          durability: multi-region
-          duplicate: false
-    MessagePayload:
-      type: object
-      required: [message_id, seq, ver, epoch, sender, device_id, ts_ms, body]
-      properties:
-        message_id: { type: string, description: The same for every retry. }
-        seq: { type: integer, description: Number of the message in its conversation, dense from 1. }
-        ver: { type: integer, description: "Number of the change in its conversation, dense from 1. Changes of members count too." }
-        epoch: { type: integer, description: The term in which it was committed. Never falls within a conversation. }
-        sender: { type: string, description: The user. }
-        bot: { type: boolean, description: The sender is a bot or an incoming webhook. No user can forge it. }
-        username: { type: string, description: The name under which a hook posted it. }
-        device_id: { type: string, description: From which device; empty when the sender's token named none. }
-        ts_ms: { type: integer, description: "When it was ordered, milliseconds since 1970." }
-        body: { type: string, description: The text; empty when there is a body_kind. }
-        body_kind: { type: string, description: "Why there is no text: sealed, opaque or unknown." }
-        client_msg_id: { type: string, description: The sender's own name for it. }
-        reply_to: { type: integer, description: The seq that it replies to. }
-        thread: { type: integer, description: The seq that started its thread. }
-        mentions: { type: array, items: { type: string }, description: Users who are meant. }
-        meta: { description: "The sender's own JSON, byte for byte." }
-        attachments: { type: array, items: { $ref: "#/components/schemas/AttachmentPayload" }, maxItems: 10, description: Its files. }
-        recovered: { type: boolean, description: "Appended again, with a new seq, after the loss and return of a region." }
-        edited_ts_ms: { type: integer, description: "When it was last edited, milliseconds since 1970." }
-        deleted: { type: boolean, description: "It was deleted: it has no content any more." }
-        deleted_by: { type: string, description: Who deleted it. }
-        reactions: { type: array, items: { $ref: "#/components/schemas/ReactionEntry" }, description: In history only. }
-        thread_replies: { type: integer, description: Replies in the thread that it started. In history only. }
-        thread_last_seq: { type: integer, description: The last of them. In history only. }
-      examples:
-        - message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa
-          seq: 42
-          ver: 45
-          epoch: 3
-          sender: alice
-          device_id: phone-1
-          ts_ms: 1767225600123
-          body: The lamp is lit.
-          mentions: [bob]
-    ReactionEntry:
-      type: object
-      required: [emoji, count, me]
-      properties:
-        emoji: { type: string }
-        count: { type: integer, description: Users who react so. }
-        me: { type: boolean, description: The caller is one of them. }
-      examples:
-        - { emoji: "👍", count: 2, me: true }
-    EditMessage:
-      type: object
-      additionalProperties: false
-      required: [client_msg_id, body]
-      properties:
-        client_msg_id: { type: string, pattern: "^[A-Za-z0-9_-]{1,64}$", description: The caller's own name for the edit. }
-        body: { type: string, minLength: 1, maxLength: 16384, description: "What it says from now on: 1..16384 bytes of UTF-8." }
-        mentions: { type: array, items: *user, maxItems: 64, description: Users who are meant from now on. }
-        meta: { description: "Any JSON of the sender's own, up to 4096 bytes." }
-      examples:
-        - { client_msg_id: b-4, body: "Ship passed the cape at dawn." }
-    GroupPayload:
-      type: object
-      description: A conversation of any kind, as its members see it.
-      required: [conversation_id, kind, name, zone, home_region, acting_region, durability, epoch, head_seq, member_count, members, topic, avatar_media_id, post_policy, join_policy, pins]
-      properties:
-        conversation_id: { $ref: "#/components/schemas/ConversationId" }
-        kind: { $ref: "#/components/schemas/ConversationKind" }
-        name: { type: [string, "null"], description: Null for a direct conversation. }
-        zone: { type: string, description: The residency zone in which it rests. }
-        home_region: { type: string, description: Where it lives. }
-        acting_region: { type: string, description: Where it is served now. }
-        durability: { $ref: "#/components/schemas/Durability" }
-        epoch: { type: integer, description: Of the last change. }
-        head_seq: { type: integer, description: Number of the last message; 0 when there is none. }
-        member_count: { type: integer, description: All its members. }
-        members: { type: array, items: { $ref: "#/components/schemas/MemberPayload" }, description: A page of them. }
-        members_next: { type: string, description: "Ask with `members_after` for more. Absent on the last page." }
-        topic: { type: [string, "null"], description: "What it is about; null: nothing is said." }
-        avatar_media_id: { type: [string, "null"], description: "Its picture; null: none." }
-        post_policy: { $ref: "#/components/schemas/PostPolicy" }
-        join_policy: { $ref: "#/components/schemas/JoinPolicy" }
-        pins: { type: array, items: { type: integer }, description: "Pinned messages, the one pinned last at the end." }
-      examples:
-        - conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          kind: group
-          name: lighthouse keepers
-          zone: global
-          home_region: us-east
-          acting_region: us-east
-          durability: multi-region
-          epoch: 3
-          head_seq: 42
-          member_count: 2
-          members:
-            - { user_id: alice, role: owner, joined_seq: 1 }
-            - { user_id: bob, role: member, joined_seq: 1 }
-          topic: who lights the lamp
-          avatar_media_id: null
-          post_policy: all
-          join_policy: invite
-          pins: [7]
-    SettingsPayload:
-      type: object
-      description: What the members of a conversation agree on. Part of others.
-      required: [topic, avatar_media_id, post_policy, join_policy, pins]
-      properties:
-        topic: { type: [string, "null"], description: "What it is about; null: nothing is said." }
-        avatar_media_id: { type: [string, "null"], description: "Its picture; null: none." }
-        post_policy: { $ref: "#/components/schemas/PostPolicy" }
-        join_policy: { $ref: "#/components/schemas/JoinPolicy" }
-        pins: { type: array, items: { type: integer }, description: "Pinned messages, the one pinned last at the end." }
-      examples:
-        - { topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7] }
-    ChangeSettings:
-      type: object
-      additionalProperties: false
-      description: What is left out stays.
-      properties:
-        name: { type: [string, "null"], minLength: 1, maxLength: 256 }
-        topic: { type: [string, "null"], maxLength: 1024, description: "What it is about; empty: nothing is said." }
-        avatar_media_id: { type: [string, "null"], pattern: "^[A-Za-z0-9_-]{0,64}$", description: "Its picture; empty: none." }
-        post_policy: { anyOf: [{ $ref: "#/components/schemas/PostPolicy" }, { type: "null" }] }
-        join_policy: { anyOf: [{ $ref: "#/components/schemas/JoinPolicy" }, { type: "null" }] }
-      examples:
-        - { topic: who lights the lamp, post_policy: admins }
-    CreateInvite:
-      type: object
-      additionalProperties: false
-      properties:
-        max_uses: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: "So many users may join by it; when absent, any number." }
-        ttl_s: { type: [integer, "null"], minimum: 1, maximum: 31536000, description: "It lasts so long; when absent, a week." }
-      examples:
-        - { max_uses: 5, ttl_s: 86400 }
-    InviteResponse:
-      type: object
-      required: [code, url, expires_at_ms]
-      properties:
-        code: { type: string, description: "A secret: it is shown once." }
-        url: { type: string, description: Where to post it. }
-        expires_at_ms: { type: integer }
-      examples:
-        - code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          url: http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          expires_at_ms: 1767312000000
-    MemberPayload:
-      type: object
-      required: [user_id, role, joined_seq]
-      properties:
-        user_id: { type: string }
-        role: { $ref: "#/components/schemas/Role" }
-        joined_seq: { type: integer, description: The first seq that counts as unread for this member. }
-      examples:
-        - { user_id: alice, role: owner, joined_seq: 1 }
-    HistoryResponse:
-      type: object
-      required: [messages, head_seq, ver, has_more]
-      properties:
-        messages: { type: array, items: { $ref: "#/components/schemas/MessagePayload" }, description: Oldest first. }
-        head_seq: { type: integer, description: Number of the conversation's last message. }
-        ver: { type: integer, description: "Number of the conversation's last change: the page shows the messages as of then." }
-        has_more: { type: boolean, description: There is more in the direction of the page. }
-      examples:
-        - messages: []
-          head_seq: 0
-          ver: 1
-          has_more: false
-    ReceiptsResponse:
-      type: object
-      required: [members]
-      properties:
-        members: { type: array, items: { $ref: "#/components/schemas/ReceiptsEntry" } }
-        read_count: { type: integer, description: "Members who have read the message that was asked about with `seq`." }
-      examples:
-        - members: []
-          read_count: 0
-    ReceiptsEntry:
-      type: object
-      required: [user_id, delivered_seq, devices]
-      properties:
-        user_id: { type: string }
-        read_seq: { type: integer, description: All up to it is read; own messages count. Absent where the caller is not shown it. }
-        delivered_seq: { type: integer, description: All up to it has reached one of their devices. }
-        devices: { type: array, items: { $ref: "#/components/schemas/DeviceReceipt" }, description: Those with a name of their own. }
-      examples:
-        - { user_id: bob, read_seq: 40, delivered_seq: 41, devices: [{ device_id: phone-1, delivered_seq: 41 }] }
-    DeviceReceipt:
-      type: object
-      required: [device_id, delivered_seq]
-      properties:
-        device_id: { type: string }
-        delivered_seq: { type: integer, description: All up to it has reached the device. }
-      examples:
-        - { device_id: phone-1, delivered_seq: 41 }
-    ChangesResponse:
-      type: object
-      required: [changes, ver, has_more]
-      properties:
-        changes: { type: array, items: {}, description: "Frames, as a stream has them (`asyncapi.yaml`)." }
-        ver: { type: integer, description: "Number of the last change that is covered: go on after it." }
-        has_more: { type: boolean, description: There are more. }
-      examples:
-        - { changes: [], ver: 5, has_more: false }
-    InboxResponse:
-      type: object
-      required: [conversations, next]
-      properties:
-        conversations: { type: array, items: { $ref: "#/components/schemas/InboxEntry" } }
-        next: { type: [string, "null"], description: "The `cursor` of the next page; null on the last." }
-      examples:
-        - conversations: []
-          next: null
-    ConfigResponse:
-      type: object
-      required: [region, edges, dev_login, issuers, features]
-      properties:
-        region: { type: string, description: The region of the edge that answers. }
-        edges: { type: array, items: { $ref: "#/components/schemas/EdgeEntry" } }
-        dev_login: { type: boolean, description: Whether `POST /v1/dev/token` gives tokens. }
-        issuers: { type: array, items: { $ref: "#/components/schemas/IssuerEntry" }, description: Where users sign in. }
-        features: { type: array, items: { type: string }, description: What the mesh can do now beside messages. }
-      examples:
-        - region: eu-west
-          edges: [{ region: eu-west, url: "https://eu.chat.example" }]
-          dev_login: false
-          issuers: []
-          features: [edits, reactions, typing, receipts, threads, pins, invites, profiles, blocks, presence, resume, channels]
-    IssuerEntry:
-      type: object
-      required: [name, issuer, client_id, scopes, resource]
-      properties:
-        name: { type: string, description: Of its tenant. }
-        issuer: { type: string, description: The `iss` of its tokens. }
-        client_id: { type: string, description: A client without a secret. }
-        scopes: { type: array, items: { type: string } }
-        resource: { type: [string, "null"], description: The resource indicator (RFC 8707). }
-      examples:
-        - { name: acme, issuer: "https://id.acme.example", client_id: hearth-web, scopes: [openid], resource: "https://chat.example" }
-    EdgeEntry:
-      type: object
-      required: [region, url]
-      properties:
-        region: { type: string }
-        url: { type: string, description: Without a slash at the end. }
-      examples:
-        - region: eu-west
-          url: https://eu.chat.example
-    DevTokenRequest:
-      type: object
-      additionalProperties: false
-      required: [user]
-      properties:
-        user: { type: string, minLength: 1, maxLength: 128, pattern: *printable }
-        tenant: { type: [string, "null"], description: The first tenant of the world when not given. }
-        roles: { type: array, items: { type: string }, description: "Their roles in the tenant, such as `tenant_admin` and `moderator`." }
-      examples:
-        - user: alice
-          tenant: demo
-    DevTokenResponse:
-      type: object
-      required: [token, expires_at_ms]
-      properties:
-        token: { type: string, description: An identity token. }
-        expires_at_ms: { type: integer, description: Milliseconds since 1970; an hour from now. }
-      examples:
-        - token: eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln
-          expires_at_ms: 1767229200000
-    DevicesResponse:
-      type: object
-      required: [devices]
-      properties:
-        devices: { type: array, items: { $ref: "#/components/schemas/DeviceView" } }
-      examples:
-        - devices: [{ device_id: phone-1, last_seen_ms: 1760000000000, region: eu-west }]
-    DeviceView:
-      type: object
-      required: [device_id, last_seen_ms, region]
-      properties:
-        device_id: { type: string }
-        last_seen_ms: { type: integer, description: "When a session of it was open, milliseconds since 1970; up to half a minute old while one is." }
-        region: { type: string, description: Where. }
-      examples:
-        - { device_id: phone-1, last_seen_ms: 1760000000000, region: eu-west }
-    PollResponse:
-      type: object
-      required: [events, cursor]
-      properties:
-        events: { type: array, items: { description: "A frame, as on the stream." } }
-        cursor: { type: string, description: "The `cursor` of the next request, at any edge." }
-      examples:
-        - events: []
-          cursor: gq3kZ7i4G6m2B5d7
-    LimitsResponse:
-      type: object
-      required: [sends_per_second, sends_burst, conversations_per_minute, conversations_burst, members_added_per_hour, requests_per_minute, frames_per_second, sessions_per_device_type, conversations_per_user, group_members, members_per_change, frame_bytes, body_bytes, http_body_bytes]
-      properties:
-        sends_per_second: { type: integer, description: Messages a second. }
-        sends_burst: { type: integer, description: Messages at once. }
-        conversations_per_minute: { type: integer, description: New conversations a minute. }
-        conversations_burst: { type: integer, description: New conversations at once. }
-        members_added_per_hour: { type: integer, description: "Users added to conversations, an hour." }
-        requests_per_minute: { type: integer, description: HTTP requests a minute. }
-        frames_per_second: { type: integer, description: Frames other than messages a second. }
-        sessions_per_device_type: { type: integer, description: Sessions from devices of one type. }
-        conversations_per_user: { type: integer, description: Conversations that the user may be in when they open another. }
-        group_members: { type: integer, description: Members of a group. }
-        members_per_change: { type: integer, description: Users named by one change of members. }
-        frame_bytes: { type: integer, description: Largest text frame from a client. }
-        body_bytes: { type: integer, description: Largest body of a message. }
-        http_body_bytes: { type: integer, description: Largest request body. }
-      examples:
-        - sends_per_second: 20
-          sends_burst: 60
-          conversations_per_minute: 5
-          conversations_burst: 50
-          members_added_per_hour: 10000
-          requests_per_minute: 600
-          frames_per_second: 50
-          sessions_per_device_type: 10
-          conversations_per_user: 10000
-          group_members: 10000
-          members_per_change: 1000
-          frame_bytes: 65536
-          body_bytes: 16384
-          http_body_bytes: 262144
-    InboxEntry:
-      type: object
-      required: [conversation_id, kind, name, head_seq, read_seq, unread, last_ts_ms, mentions, settings]
-      properties:
-        conversation_id: { $ref: "#/components/schemas/ConversationId" }
-        kind: { $ref: "#/components/schemas/ConversationKind" }
-        name: { type: [string, "null"], description: Null for a direct conversation. }
-        head_seq: { type: integer, description: Number of its last message. }
-        read_seq: { type: integer, description: Everything up to it is read. }
-        unread: { type: integer, description: "`head_seq` less what is read or was there before the user joined." }
-        last_ts_ms: { type: integer, description: "When it was last active, milliseconds since 1970: its last message was ordered or, if that was later, the user joined." }
-        mentions: { type: integer, description: "Unread messages that mention the user, at most 50." }
-        last: { $ref: "#/components/schemas/LastEntry" }
-        counterpart: { type: string, description: The other user of a direct conversation. }
-        settings: { $ref: "#/components/schemas/ConversationSettingsPayload" }
-      examples:
-        - conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
-          kind: group
-          name: lighthouse keepers
-          head_seq: 42
-          read_seq: 40
-          unread: 2
-          last_ts_ms: 1767225600123
-          mentions: 1
-          last: { seq: 42, sender: bob, preview: "Fog from the west, @alice", ts_ms: 1767225600123 }
-          settings: { muted_until_ms: null, notify: all, archived: false, pinned: true }
-    LastEntry:
-      type: object
-      description: A conversation's last message. Absent when nothing was ever sent.
-      required: [seq, sender, preview, ts_ms]
-      properties:
-        seq: { type: integer, description: Its number. }
-        sender: { type: string, description: Who sent it. }
-        preview: { type: string, description: "Its first 120 characters; empty when it is deleted, or no text that a server can read." }
-        ts_ms: { type: integer, description: "When it was ordered, milliseconds since 1970." }
-      examples:
-        - { seq: 42, sender: bob, preview: "Fog from the west, @alice", ts_ms: 1767225600123 }
-    Notify:
-      type: string
-      enum: [all, mentions, none]
-    PushPreview:
-      type: string
-      enum: [none, sender, full]
-    UserPayload:
-      type: object
-      required: [user_id, display_name, avatar_media_id, status_text]
-      properties:
-        user_id: { type: string, description: Who. }
-        display_name: { type: [string, "null"], description: "What they want to be called; null: they have not said." }
-        avatar_media_id: { type: [string, "null"], description: Their picture. }
-        status_text: { type: [string, "null"], description: A line of their own. }
-        bot: { type: boolean, description: It is a bot or an incoming webhook. }
-      examples:
-        - &alice { user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch }
-    MePayload:
-      type: object
-      required: [user_id, display_name, avatar_media_id, status_text, settings]
-      properties:
-        user_id: { type: string, description: Who. }
-        display_name: { type: [string, "null"], description: "What they want to be called; null: they have not said." }
-        avatar_media_id: { type: [string, "null"], description: Their picture. }
-        status_text: { type: [string, "null"], description: A line of their own. }
-        bot: { type: boolean, description: It is a bot or an incoming webhook. }
-        settings: { $ref: "#/components/schemas/UserSettingsPayload" }
-      examples:
-        - { user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: { read_receipts: true, show_last_seen: false, push_preview: sender } }
-    UserSettingsPayload:
-      type: object
-      required: [read_receipts, show_last_seen, push_preview]
-      properties:
-        read_receipts: { type: boolean, description: "Others see what they have read, and they see what others have read." }
-        show_last_seen: { type: boolean, description: Others see when they were last there. }
-        push_preview: { $ref: "#/components/schemas/PushPreview" }
-      examples:
-        - { read_receipts: true, show_last_seen: false, push_preview: sender }
-    PatchMe:
-      type: object
-      additionalProperties: false
-      properties:
-        display_name: { type: [string, "null"], maxLength: 128, pattern: &printable_or_empty "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$", description: At most 128 bytes; no control characters and none that turn the direction of text. }
-        avatar_media_id: { type: [string, "null"], pattern: "^[A-Za-z0-9_-]{0,64}$" }
-        status_text: { type: [string, "null"], maxLength: 512, pattern: *printable_or_empty, description: At most 512 bytes. }
-        settings:
-          anyOf:
-            - $ref: "#/components/schemas/PatchUserSettings"
-            - type: "null"
-      examples:
-        - { display_name: Alice Moreau, status_text: null }
-    PatchUserSettings:
-      type: object
-      additionalProperties: false
-      properties:
-        read_receipts: { type: [boolean, "null"] }
-        show_last_seen: { type: [boolean, "null"] }
-        push_preview:
-          anyOf:
-            - $ref: "#/components/schemas/PushPreview"
-            - type: "null"
-      examples:
-        - { show_last_seen: false }
-    UsersResponse:
-      type: object
-      required: [users]
-      properties:
-        users: { type: array, items: { $ref: "#/components/schemas/UserPayload" } }
-      examples:
-        - users: [*alice]
-    BlocksResponse:
-      type: object
-      required: [user_ids]
-      properties:
-        user_ids: { type: array, items: { type: string }, description: In the order of ids. }
-      examples:
-        - user_ids: [mallory]
-    ConversationSettingsPayload:
-      type: object
-      description: What a user wants of a conversation; it concerns nobody else.
-      required: [muted_until_ms, notify, archived, pinned]
-      properties:
-        muted_until_ms: { type: [integer, "null"], description: "No notifications before, milliseconds since 1970; null: not muted." }
-        notify: { $ref: "#/components/schemas/Notify" }
-        archived: { type: boolean, description: Put away. }
-        pinned: { type: boolean, description: It stands before all that are not. }
-      examples:
-        - { muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true }
-    PatchConversationSettings:
-      type: object
-      additionalProperties: false
-      properties:
-        muted_until_ms: { type: [integer, "null"], minimum: 0, maximum: 18446744073709551615, description: "Null or 0: not muted." }
-        notify:
-          anyOf:
-            - $ref: "#/components/schemas/Notify"
-            - type: "null"
-        archived: { type: [boolean, "null"] }
-        pinned: { type: [boolean, "null"] }
-      examples:
-        - { pinned: true }
-    Problem:
-      type: object
-      description: RFC 9457.
-      required: [type, title, status, code, detail]
-      properties:
-        type: { type: string, description: "Always `about:blank`: the code says it all." }
-        title: { type: string, description: For people; what the code means. }
-        status: { type: integer, description: As in the status line. }
-        code: { $ref: "#/components/schemas/ErrorCode" }
-        detail: { type: string, description: For people; this case. }
-        retry_after_ms: { type: integer, description: When it may be worth trying again. }
-        alternatives: { type: array, items: { type: string }, description: "With `wrong_zone` and `draining`: URLs of edges to go to." }
-      examples:
-        - type: about:blank
-          title: Wrong zone
-          status: 421
-          code: wrong_zone
-          detail: this edge may not serve the tenant's zone
-          alternatives: ["http://127.0.0.1:8081"]
-    # push
-    # search
-    SearchResponse:
-      x-service: search
-      type: object
-      required: [hits, next, complete]
-      properties:
-        hits: { type: array, items: { $ref: "#/components/schemas/SearchHit" } }
-        next: { type: [string, "null"], description: The cursor of the next page; null on the last. }
-        complete: { type: boolean, description: False when hits may be missing. }
-      examples:
-        - { hits: [], next: null, complete: true }
-    SearchHit:
-      x-service: search
-      type: object
-      required: [conversation_id, seq, sender, ts_ms, snippet, highlights]
-      properties:
-        conversation_id: { $ref: "#/components/schemas/ConversationId" }
-        seq: { type: integer, minimum: 1 }
-        sender: { type: string }
-        ts_ms: { type: integer, description: When the message was sent. }
-        snippet: { type: string, description: At most 200 characters of the message as plain text. }
-        highlights:
-          type: array
-          description: Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap.
-          items: { type: array, items: { type: integer, minimum: 0 }, minItems: 2, maxItems: 2 }
-      examples:
-        - { conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 42, sender: bob, ts_ms: 1767225600123, snippet: Fog from the west, highlights: [[0, 3]] }
-    # media
-    AttachmentPayload:
-      type: object
-      description: In a send only `media_id` counts. A delivered message has name, type and size too, and never a URL.
-      required: [media_id]
-      properties:
-        media_id: { type: string, minLength: 1, maxLength: 64 }
-        name: { type: string, description: As its uploader gave it. }
-        content_type: { type: string, description: Detected from the content. }
-        bytes: { type: integer, minimum: 0, description: The size of the download. }
-        width: { type: integer, minimum: 0, description: "Of an image, pixels." }
-        height: { type: integer, minimum: 0, description: "Of an image, pixels." }
-      examples:
-        - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, name: lamp.jpg, content_type: image/jpeg, bytes: 48213, width: 800, height: 600 }
-    CreateMedia:
-      type: object
-      additionalProperties: false
-      required: [name, content_type, bytes]
-      properties:
-        name: { type: string, minLength: 1, maxLength: 255, description: "1..255 bytes, without control characters." }
-        content_type: { type: string, maxLength: 255, description: A hint. The content decides. }
-        bytes: { type: integer, minimum: 1, description: The exact size. At most 1 GiB by default. }
-        sha256: { type: [string, "null"], pattern: "^[0-9a-fA-F]{64}$", description: Other content is rejected. }
-        part_bytes: { type: [integer, "null"], minimum: 65536, description: Asks for parts of at least this size. Files over 64 MiB always get parts. }
-      examples:
-        - { name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
-    UploadResponse:
-      type: object
-      required: [media_id, upload]
-      properties:
-        media_id: { type: string }
-        upload: { $ref: "#/components/schemas/Upload" }
-      examples:
-        - media_id: med_0001514c7be1a09d44c2f6e83b5d1907
-          upload: &upload { method: PUT, url: "https://edge.example.org/v1/blobs/TICKET", headers: {}, expires_at_ms: 1767225900000 }
-    Upload:
-      type: object
-      required: [method, url, headers, expires_at_ms]
-      properties:
-        method: { type: string, description: PUT. }
-        url: { type: string, description: "For the whole file. Signed: it takes no token." }
-        headers: { type: object, additionalProperties: { type: string }, description: Each request carries them. }
-        expires_at_ms: { type: integer, description: When the URLs expire. }
-        parts: { type: array, items: { $ref: "#/components/schemas/UploadPart" }, description: "All parts, in order. Absent for a small file." }
-      examples: [*upload]
-    UploadPart:
-      type: object
-      required: [offset, bytes, url, uploaded]
-      properties:
-        offset: { type: integer, description: Of its first byte in the file. }
-        bytes: { type: integer, description: Its exact size. }
-        url: { type: string, description: "Signed: it takes no token." }
-        uploaded: { type: boolean, description: "It has arrived whole, so a resumed upload skips it." }
-      examples:
-        - { offset: 0, bytes: 8388608, url: "https://edge.example.org/v1/blobs/TICKET", uploaded: false }
-    MediaState:
-      type: string
-      enum: [uploading, scanning, ready, rejected]
-    MediaPayload:
-      type: object
-      required: [media_id, state, name, content_type, bytes]
-      properties:
-        media_id: { type: string }
-        state: { $ref: "#/components/schemas/MediaState" }
-        name: { type: string, description: As its uploader gave it. }
-        content_type: { type: string, description: "Once ready: detected from the content." }
-        bytes: { type: integer, description: "Once ready: the size of the download." }
-        sha256: { type: string, description: "Of the download, in hex." }
-        width: { type: integer, description: "Of an image, pixels." }
-        height: { type: integer, description: "Of an image, pixels." }
-        url: { type: string, description: "Once ready. Signed: it takes no token." }
-        thumbnail_url: { type: string, description: Of an image. At most 480 pixels on each side. }
-        expires_at_ms: { type: integer, description: When the URLs expire. }
-        reason: { type: string, description: "Why it was rejected: size_mismatch, sha256_mismatch, type_denied, image_too_large or scanner." }
-      examples:
-        - { media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213 }
-    # hooks
-    Named:
-      x-service: hooks
-      type: object
-      additionalProperties: false
-      properties:
-        name: { type: [string, "null"], minLength: 1, maxLength: 128, description: "A hook's default `username`, or a bot's display name." }
-      examples:
-        - { name: CI }
-    Hook:
-      x-service: hooks
-      type: object
-      required: [hook_id, user_id, name, created_by, created_ms]
-      properties:
-        hook_id: { type: string }
-        user_id: { type: string, description: The `sender` of its messages. }
-        name: { type: [string, "null"] }
-        url: { type: string, description: Only when it is made. }
-        created_by: { type: string }
-        created_ms: { type: integer }
-      examples:
-        - &hook { hook_id: fe71e094a1c22f66, user_id: "hook:fe71e094a1c22f66", name: CI, created_by: alice, created_ms: 1767225600123 }
-    HookList:
-      x-service: hooks
-      type: object
-      required: [hooks]
-      properties:
-        hooks: { type: array, items: { $ref: "#/components/schemas/Hook" } }
-      examples:
-        - { hooks: [*hook] }
     HookPost:
-      x-service: hooks
       type: object
-      description: Without `body` it is read as Slack's or Discord's message.
+      description: A message to post. Without `body`, it is parsed in Slack's or Discord's format.
       properties:
         body: { type: string }
         text: { type: string }
@@ -2672,298 +1875,967 @@ components:
         username: { type: string }
       examples:
         - { body: Build 7 passed., client_msg_id: build-7 }
-    WebhookEvent:
-      type: string
-      enum: [message.new, message.edited, message.deleted, reaction, conversation.updated]
-    CreateSubscription:
-      x-service: hooks
-      type: object
-      additionalProperties: false
-      required: [url, events]
+    # Generated by tests/api from the Rust types. Do not edit below this line.
+    AckPayload:
+      type: "object"
+      description: "Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction."
+      required: ["seq", "epoch", "ts_ms", "durability", "duplicate"]
       properties:
-        url: { type: string, maxLength: 2048 }
-        events: { type: array, minItems: 1, items: { $ref: "#/components/schemas/WebhookEvent" } }
-        conversation_id: { type: [string, "null"], description: Left out for the whole tenant. }
+        duplicate: {"type": "boolean", "description": "True if an earlier request with this `client_msg_id` was already committed."}
+        durability: {"$ref": "#/components/schemas/Durability", "description": "The durability that the change has reached."}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        message_id: {"type": "string", "description": "The id of a newly sent message. It is the same for every retry."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
+        ver: {"type": "integer", "description": "The `ver` of the change. Absent if an older node committed it.", "minimum": 0}
       examples:
-        - { url: "https://bot.example/events", events: [message.new] }
-    Subscription:
-      x-service: hooks
-      type: object
-      required: [subscription_id, url, events, conversation_id, state, created_by, created_ms]
+        - {"duplicate": false, "durability": "multi-region", "epoch": 3, "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
+    AttachmentPayload:
+      type: "object"
+      description: "A file attached to a message. A send needs only `media_id`. A delivered message also has the name, type and size, but never a URL."
+      required: ["media_id"]
       properties:
-        subscription_id: { type: string }
-        url: { type: string }
-        events: { type: array, items: { $ref: "#/components/schemas/WebhookEvent" } }
-        conversation_id: { type: [string, "null"] }
-        state: { type: string, enum: [active, gone, left], description: "`gone`: the receiver answered 410. `left`: its maker left the conversation." }
-        secret: { type: string, description: Only when it is made. }
-        created_by: { type: string }
-        created_ms: { type: integer }
+        bytes: {"type": "integer", "description": "The download size in bytes.", "maximum": 18446744073709551615, "minimum": 0}
+        content_type: {"type": "string", "description": "The media type, detected from the content."}
+        height: {"type": "integer", "description": "Image height in pixels.", "maximum": 4294967295, "minimum": 0}
+        media_id: {"type": "string", "description": "The file's id. `GET /v1/media/{id}` returns its URL.", "maxLength": 64, "minLength": 1}
+        name: {"type": "string", "description": "The file name given by the uploader."}
+        width: {"type": "integer", "description": "Image width in pixels.", "maximum": 4294967295, "minimum": 0}
       examples:
-        - &subscription { subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: "https://bot.example/events", events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123 }
-    SubscriptionList:
-      x-service: hooks
-      type: object
-      required: [subscriptions]
-      properties:
-        subscriptions: { type: array, items: { $ref: "#/components/schemas/Subscription" } }
-      examples:
-        - { subscriptions: [*subscription] }
-    SubscriptionTest:
-      x-service: hooks
-      type: object
-      required: [delivered, status, error]
-      properties:
-        delivered: { type: boolean }
-        status: { type: [integer, "null"], description: The receiver's HTTP status. }
-        error: { type: [string, "null"], description: "`status`, `unreachable` or `address_forbidden`." }
-      examples:
-        - { delivered: true, status: 204, error: null }
-    DeadLetter:
-      x-service: hooks
-      type: object
-      required: [conversation_id, from_ver, to_ver, failed_ms, status, error]
-      properties:
-        conversation_id: { type: string }
-        from_ver: { type: integer, description: The first event that was given up. }
-        to_ver: { type: integer, description: The last one. }
-        failed_ms: { type: integer }
-        status: { type: [integer, "null"], description: As in a test. }
-        error: { type: string, description: As in a test. }
-      examples:
-        - &letter { conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status }
-    DeadLetterList:
-      x-service: hooks
-      type: object
-      required: [dead_letters]
-      properties:
-        dead_letters: { type: array, items: { $ref: "#/components/schemas/DeadLetter" } }
-      examples:
-        - { dead_letters: [*letter] }
-    Bot:
-      x-service: hooks
-      type: object
-      required: [user_id, name, created_by, created_ms]
-      properties:
-        user_id: { type: string }
-        name: { type: [string, "null"] }
-        token: { type: string, description: Only when it is made. }
-        created_by: { type: string }
-        created_ms: { type: integer }
-      examples:
-        - &bot { user_id: "bot:55ccc0756b6b64e8", name: Echo, created_by: alice, created_ms: 1767225600123 }
-    BotList:
-      x-service: hooks
-      type: object
-      required: [bots]
-      properties:
-        bots: { type: array, items: { $ref: "#/components/schemas/Bot" } }
-      examples:
-        - { bots: [*bot] }
-    # moderation
-    CreateReport:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [conversation_id, seq, reason]
-      properties:
-        conversation_id: { $ref: "#/components/schemas/ConversationId" }
-        seq: { type: integer, minimum: 1, maximum: 18446744073709551615 }
-        reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
-        note: { type: [string, "null"], maxLength: 2048 }
-      examples:
-        - { conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, reason: harassment }
-    ReportCreated:
-      x-service: moderation
-      type: object
-      required: [report_id]
-      properties:
-        report_id: { type: string }
-      examples:
-        - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f }
-    ResolveReport:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [action]
-      properties:
-        action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
-        reason: { type: [string, "null"], maxLength: 256, description: The suspended user sees it. }
-        duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
-      examples:
-        - { action: suspend_user, reason: threats, duration_s: 86400 }
-    ReportPage:
-      x-service: moderation
-      type: object
-      required: [reports, next]
-      properties:
-        reports: { type: array, items: { $ref: "#/components/schemas/ReportView" } }
-        next: { type: [string, "null"] }
-      examples:
-        - { reports: [], next: null }
-    ReportView:
-      x-service: moderation
-      type: object
-      required: [report_id, state, conversation_id, seq, sender, reason, ts_ms, actions]
-      properties:
-        report_id: { type: string }
-        state: { type: string, enum: [open, resolved] }
-        conversation_id: { $ref: "#/components/schemas/ConversationId" }
-        seq: { type: integer }
-        sender: { type: string }
-        reason: { type: string, description: "The reporter's, or the name of the rule." }
-        ts_ms: { type: integer }
-        actions: { type: array, items: { $ref: "#/components/schemas/ReportDecision" } }
-        reporter: { type: string }
-        verdict: { type: string, enum: [flag, hold, delete] }
-        note: { type: string }
-        message: { $ref: "#/components/schemas/MessageCopy" }
-        context: { type: array, items: { $ref: "#/components/schemas/MessageCopy" } }
-      examples:
-        - { report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: [] }
-    ReportDecision:
-      x-service: moderation
-      type: object
-      required: [action, by, ts_ms]
-      properties:
-        action: { type: string, enum: [dismiss, delete_message, suspend_user, release] }
-        by: { type: string }
-        ts_ms: { type: integer }
-      examples:
-        - { action: dismiss, by: ada, ts_ms: 1767225600000 }
-    MessageCopy:
-      x-service: moderation
-      type: object
-      required: [seq, sender, ts_ms, body]
-      properties:
-        seq: { type: integer }
-        sender: { type: string }
-        ts_ms: { type: integer }
-        body: { type: string }
-        reply_to: { type: integer }
-        thread: { type: integer }
-        mentions: { type: array, items: { type: string } }
-        meta_json: { type: string }
-        media_ids: { type: array, items: { type: string } }
-      examples:
-        - { seq: 7, sender: mal, ts_ms: 1767225600000, body: free money }
-    SuspendUser:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [reason]
-      properties:
-        reason: { type: string, minLength: 1, maxLength: 256, description: One line of at most 256 bytes. }
-        duration_s: { type: [integer, "null"], minimum: 1, maximum: 4294967295, description: Without it the suspension lasts until it is lifted. }
-      examples:
-        - { reason: spam }
-    Suspension:
-      x-service: moderation
-      type: object
-      required: [user_id, reason, by, ts_ms]
-      properties:
-        user_id: { type: string }
-        reason: { type: string }
-        by: { type: string }
-        ts_ms: { type: integer }
-        until_ms: { type: integer }
-      examples:
-        - { user_id: mal, reason: spam, by: ada, ts_ms: 1767225600000 }
-    SuspensionList:
-      x-service: moderation
-      type: object
-      required: [suspensions]
-      properties:
-        suspensions: { type: array, items: { $ref: "#/components/schemas/Suspension" } }
-      examples:
-        - { suspensions: [] }
-    RuleList:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [rules]
-      properties:
-        rules: { type: array, maxItems: 32, items: { $ref: "#/components/schemas/Rule" } }
-      examples:
-        - { rules: [] }
-    Rule:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [name, action, when]
-      properties:
-        name: { type: string, minLength: 1, maxLength: 64 }
-        action: { type: string, enum: [flag, hold, delete] }
-        when: { $ref: "#/components/schemas/RuleCondition" }
-      examples:
-        - { name: scams, action: hold, when: { kind: words, words: [free money] } }
-    RuleCondition:
-      oneOf:
-        - { $ref: "#/components/schemas/WordsCondition" }
-        - { $ref: "#/components/schemas/LinksCondition" }
-        - { $ref: "#/components/schemas/RateCondition" }
-        - { $ref: "#/components/schemas/ClassifierCondition" }
-    WordsCondition:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [kind, words]
-      properties:
-        kind: { type: string, enum: [words] }
-        words: { type: array, items: { type: string } }
-      examples:
-        - { kind: words, words: ["scam*"] }
-    LinksCondition:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [kind]
-      properties:
-        kind: { type: string, enum: [links] }
-        deny: { type: array, items: { type: string } }
-        allow: { type: array, items: { type: string } }
-      examples:
-        - { kind: links, allow: [example.org] }
-    RateCondition:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [kind, messages, window_s]
-      properties:
-        kind: { type: string, enum: [rate] }
-        messages: { type: integer, minimum: 1, maximum: 100 }
-        window_s: { type: integer, minimum: 1, maximum: 3600 }
-      examples:
-        - { kind: rate, messages: 20, window_s: 10 }
-    ClassifierCondition:
-      x-service: moderation
-      type: object
-      additionalProperties: false
-      required: [kind, url, threshold]
-      properties:
-        kind: { type: string, enum: [classifier] }
-        url: { type: string }
-        threshold: { type: number, minimum: 0, maximum: 1 }
-        token: { type: string }
-      examples:
-        - { kind: classifier, url: "https://ml.example.org/score", threshold: 0.9 }
-    AuditPage:
-      x-service: moderation
-      type: object
-      required: [entries, next]
-      properties:
-        entries: { type: array, items: { $ref: "#/components/schemas/AuditEntry" } }
-        next: { type: [string, "null"] }
-      examples:
-        - { entries: [], next: null }
+        - {"bytes": 48213, "content_type": "image/jpeg", "height": 600, "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "width": 800}
     AuditEntry:
-      x-service: moderation
-      type: object
-      required: [ts_ms, action, detail]
+      type: "object"
+      description: "An entry in a tenant's audit stream."
+      required: ["ts_ms", "action", "detail"]
       properties:
-        ts_ms: { type: integer }
-        action: { type: string }
-        detail: { type: object, additionalProperties: true }
-        by: { type: string }
+        action: {"type": "string", "description": "The action as a noun and a verb, such as `user.suspend`."}
+        by: {"type": "string", "description": "The acting user. Absent if an automatic rule acted."}
+        detail: {"type": "object", "description": "The ids of the affected resources.", "additionalProperties": {}}
+        ts_ms: {"type": "integer", "description": "When the action was taken, in Unix milliseconds.", "minimum": 0}
       examples:
-        - { ts_ms: 1767225600000, by: ada, action: user.reinstate, detail: { user_id: mal } }
+        - {"action": "user.reinstate", "by": "ada", "detail": {"user_id": "mal"}, "ts_ms": 1767225600000}
+    AuditPage:
+      type: "object"
+      description: "Response to `GET /v1/moderation/audit`."
+      required: ["entries", "next"]
+      properties:
+        entries: {"type": "array", "items": {"$ref": "#/components/schemas/AuditEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"entries": [], "next": null}
+    BlocksResponse:
+      type: "object"
+      description: "Response to `GET /v1/blocks`."
+      required: ["user_ids"]
+      properties:
+        user_ids: {"type": "array", "description": "The blocked users, ordered by id.", "items": {"type": "string"}}
+      examples:
+        - {"user_ids": ["mallory"]}
+    Bot:
+      type: "object"
+      description: "A bot user."
+      required: ["user_id", "name", "created_by", "created_ms"]
+      properties:
+        created_by: {"type": "string"}
+        created_ms: {"type": "integer", "description": "When the bot was created, in Unix milliseconds.", "minimum": 0}
+        name: {"type": ["string", "null"], "description": "The display name."}
+        token: {"type": "string", "description": "The bot's token. Returned only on creation."}
+        user_id: {"type": "string"}
+      examples:
+        - {"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "user_id": "bot:55ccc0756b6b64e8"}
+    BotList:
+      type: "object"
+      description: "Response to `GET /v1/bots`."
+      required: ["bots"]
+      properties:
+        bots: {"type": "array", "items": {"$ref": "#/components/schemas/Bot"}}
+      examples:
+        - {"bots": [{"created_by": "alice", "created_ms": 1767225600123, "name": "Echo", "user_id": "bot:55ccc0756b6b64e8"}]}
+    ChangeMembers:
+      type: "object"
+      description: "Request body of `POST /v1/groups/{id}/members`."
+      additionalProperties: false
+      properties:
+        add: {"type": "array", "description": "Users to add as members.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+        remove: {"type": "array", "description": "Users to remove.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+        roles: {"type": "object", "description": "Roles to assign, by user id.", "additionalProperties": {"$ref": "#/components/schemas/Role"}, "propertyNames": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}}
+      examples:
+        - {"add": ["dave"], "remove": ["bob"], "roles": {"carol": "admin"}}
+    ChangeSettings:
+      type: "object"
+      description: "Request body of `PATCH /v1/groups/{id}`. Omitted fields are left unchanged."
+      additionalProperties: false
+      properties:
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar. An empty string clears it.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
+        join_policy: {"description": "The members who may create invite links.", "anyOf": [{"$ref": "#/components/schemas/JoinPolicy"}, {"type": "null"}]}
+        name: {"type": ["string", "null"], "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1}
+        post_policy: {"description": "The members who may post in a group.", "anyOf": [{"$ref": "#/components/schemas/PostPolicy"}, {"type": "null"}]}
+        topic: {"type": ["string", "null"], "description": "The topic, up to 1024 bytes. An empty string clears it.", "maxLength": 1024}
+      examples:
+        - {"post_policy": "admins", "topic": "who lights the lamp"}
+    ChangesResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/changes`."
+      required: ["changes", "ver", "has_more"]
+      properties:
+        changes: {"type": "array", "description": "The changes as stream frames (see `asyncapi.yaml`), in `ver` order.", "items": {}}
+        has_more: {"type": "boolean", "description": "Whether more changes follow."}
+        ver: {"type": "integer", "description": "The last `ver` covered by this page. Pass it as `after_ver` to continue.", "minimum": 0}
+      examples:
+        - {"changes": [], "has_more": false, "ver": 5}
+    ClassifierCondition:
+      type: "object"
+      description: "The tenant's classifier scores the text at or above the threshold."
+      required: ["kind", "url", "threshold"]
+      additionalProperties: false
+      properties:
+        kind: {"type": "string", "const": "classifier"}
+        threshold: {"type": "number", "maximum": 1, "minimum": 0}
+        token: {"type": "string"}
+        url: {"type": "string"}
+      examples:
+        - {"kind": "classifier", "threshold": 0.9, "url": "https://ml.example.org/score"}
+    ConfigResponse:
+      type: "object"
+      description: "Response to `GET /v1/config`: the information that a client needs before it has a token."
+      required: ["region", "edges", "dev_login", "issuers", "features"]
+      properties:
+        dev_login: {"type": "boolean", "description": "Whether `POST /v1/dev/token` is available. True only in a local mesh."}
+        edges: {"type": "array", "description": "The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`.", "items": {"$ref": "#/components/schemas/EdgeEntry"}}
+        features: {"type": "array", "description": "The optional features that the mesh currently supports, such as `receipts`.", "items": {"type": "string"}}
+        issuers: {"type": "array", "description": "The identity providers at which users can sign in.", "items": {"$ref": "#/components/schemas/IssuerEntry"}}
+        region: {"type": "string", "description": "The region of the responding edge."}
+      examples:
+        - {"dev_login": false, "edges": [{"region": "eu-west", "url": "https://eu.chat.example"}], "features": ["edits", "reactions", "typing", "receipts", "threads", "pins", "invites", "profiles", "blocks", "presence", "resume", "channels"], "issuers": [], "region": "eu-west"}
+    ConversationId:
+      type: "string"
+      description: "A conversation id. Clients must treat it as opaque."
+      pattern: "^cnv_[a-z2-7]{37}$"
+      examples:
+        - "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"
+    ConversationKind:
+      type: "string"
+      description: "The kind of a conversation.\n\n- `group`: A named conversation whose members have roles.\n- `direct`: The conversation between two users. Each pair has at most one.\n- `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.\n- `people`: A tenant's user directory for one initial letter. Has no members and is hidden from clients.\n- `channel`: A group for many readers who cannot see each other.\n- `registry`: A service's table. Has no members and is hidden from clients."
+      enum: ["group", "direct", "user", "people", "channel", "registry"]
+    ConversationSettingsPayload:
+      type: "object"
+      description: "A user's private settings for one conversation. Also the payload of `conversation.settings`."
+      required: ["muted_until_ms", "notify", "archived", "pinned"]
+      properties:
+        archived: {"type": "boolean", "description": "Whether the conversation is archived."}
+        muted_until_ms: {"type": ["integer", "null"], "description": "Notifications are muted until this time, in Unix milliseconds. Null if not muted.", "minimum": 0}
+        notify: {"$ref": "#/components/schemas/Notify", "description": "The messages that trigger a notification."}
+        pinned: {"type": "boolean", "description": "Whether the conversation is listed before unpinned ones."}
+      examples:
+        - {"archived": false, "muted_until_ms": 1767312000000, "notify": "mentions", "pinned": true}
+    CreateGroup:
+      type: "object"
+      description: "Request body of `POST /v1/groups`."
+      required: ["name"]
+      additionalProperties: false
+      properties:
+        durability: {"description": "Defaults to the tenant's durability class.", "anyOf": [{"$ref": "#/components/schemas/Durability"}, {"type": "null"}]}
+        home_region: {"type": ["string", "null"], "description": "Name of the home region. Defaults to the nearest region in the tenant's zone."}
+        kind: {"description": "Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.", "anyOf": [{"$ref": "#/components/schemas/ConversationKind"}, {"type": "null"}], "enum": ["group", "channel", null]}
+        members: {"type": "array", "description": "Initial members in addition to the caller.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 1000}
+        name: {"type": "string", "description": "The group name, 1 to 256 bytes.", "maxLength": 256, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+      examples:
+        - {"durability": "multi-region", "home_region": "us-east", "kind": "group", "members": ["bob", "carol"], "name": "lighthouse keepers"}
+    CreateInvite:
+      type: "object"
+      description: "Request body of `POST /v1/groups/{id}/invites`."
+      additionalProperties: false
+      properties:
+        max_uses: {"type": ["integer", "null"], "description": "Maximum number of users who may join with the invite. Unlimited by default.", "maximum": 4294967295, "minimum": 1}
+        ttl_s: {"type": ["integer", "null"], "description": "Lifetime in seconds, at most one year. Defaults to one week.", "maximum": 31536000, "minimum": 1}
+      examples:
+        - {"max_uses": 5, "ttl_s": 86400}
+    CreateMedia:
+      type: "object"
+      description: "Request body of `POST /v1/media`."
+      required: ["name", "content_type", "bytes"]
+      additionalProperties: false
+      properties:
+        bytes: {"type": "integer", "description": "The exact size in bytes. The default limit is 1 GiB.", "maximum": 18446744073709551615, "minimum": 1}
+        content_type: {"type": "string", "description": "A hint only. The server detects the type from the content.", "maxLength": 255}
+        name: {"type": "string", "description": "The file name: 1 to 255 bytes without control characters.", "maxLength": 255, "minLength": 1}
+        part_bytes: {"type": ["integer", "null"], "description": "Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart.", "maximum": 18446744073709551615, "minimum": 65536}
+        sha256: {"type": ["string", "null"], "description": "The expected SHA-256 in hex. Content that does not match is rejected.", "pattern": "^[0-9a-fA-F]{64}$"}
+      examples:
+        - {"bytes": 48213, "content_type": "image/jpeg", "name": "lamp.jpg"}
+    CreateReport:
+      type: "object"
+      description: "Request body of `POST /v1/reports`."
+      required: ["conversation_id", "seq", "reason"]
+      additionalProperties: false
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        note: {"type": ["string", "null"], "description": "Further details for the moderators.", "maxLength": 2048}
+        reason: {"type": "string", "description": "The reason: one line of at most 256 bytes.", "maxLength": 256, "minLength": 1}
+        seq: {"type": "integer", "description": "The `seq` of the reported message.", "maximum": 18446744073709551615, "minimum": 1}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "reason": "harassment", "seq": 7}
+    CreateSubscription:
+      type: "object"
+      description: "Request body of `POST /v1/subscriptions`."
+      required: ["url", "events"]
+      additionalProperties: false
+      properties:
+        conversation_id: {"type": ["string", "null"], "description": "The conversation to subscribe to. Omit it to subscribe to the whole tenant."}
+        events: {"type": "array", "description": "The event types to deliver.", "items": {"$ref": "#/components/schemas/WebhookEvent"}, "minItems": 1}
+        url: {"type": "string", "description": "The URL to POST events to.", "maxLength": 2048}
+      examples:
+        - {"events": ["message.new"], "url": "https://bot.example/events"}
+    DeadLetter:
+      type: "object"
+      description: "A range of undeliverable events in one conversation, with the result of the last attempt."
+      required: ["conversation_id", "from_ver", "to_ver", "failed_ms", "status", "error"]
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        error: {"type": "string", "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
+        failed_ms: {"type": "integer", "description": "When delivery was abandoned, in Unix milliseconds.", "minimum": 0}
+        from_ver: {"type": "integer", "description": "The `ver` of the first event.", "minimum": 0}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
+        to_ver: {"type": "integer", "description": "The `ver` of the last event.", "minimum": 0}
+      examples:
+        - {"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}
+    DeadLetterList:
+      type: "object"
+      description: "Response to `GET /v1/subscriptions/{id}/dead-letters`."
+      required: ["dead_letters"]
+      properties:
+        dead_letters: {"type": "array", "items": {"$ref": "#/components/schemas/DeadLetter"}}
+      examples:
+        - {"dead_letters": [{"conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw", "error": "status", "failed_ms": 1767312000123, "from_ver": 7, "status": 500, "to_ver": 9}]}
+    DevTokenRequest:
+      type: "object"
+      description: "Request body of `POST /v1/dev/token`."
+      required: ["user"]
+      additionalProperties: false
+      properties:
+        roles: {"type": "array", "description": "The user's roles in the tenant, such as `tenant_admin` and `moderator`.", "items": {"type": "string"}}
+        tenant: {"type": ["string", "null"], "description": "The user's tenant. Defaults to the first tenant in the world file."}
+        user: {"type": "string", "description": "The user to issue the token for.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+      examples:
+        - {"tenant": "demo", "user": "alice"}
+    DevTokenResponse:
+      type: "object"
+      description: "Response to `POST /v1/dev/token`."
+      required: ["token", "expires_at_ms"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        token: {"type": "string", "description": "An identity token that is valid for one hour."}
+      examples:
+        - {"expires_at_ms": 1767229200000, "token": "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln"}
+    DeviceReceipt:
+      type: "object"
+      description: "The delivery position of one device."
+      required: ["device_id", "delivered_seq"]
+      properties:
+        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to the device.", "minimum": 0}
+        device_id: {"type": "string", "description": "The device id."}
+      examples:
+        - {"delivered_seq": 41, "device_id": "phone-1"}
+    DeviceView:
+      type: "object"
+      description: "One of the caller's devices."
+      required: ["device_id", "last_seen_ms", "region"]
+      properties:
+        device_id: {"type": "string", "description": "The device id."}
+        last_seen_ms: {"type": "integer", "description": "When the device last had an open session, in Unix milliseconds. Lags by up to 30 seconds while a session is open.", "minimum": 0}
+        region: {"type": "string", "description": "The region in which the device was seen."}
+      examples:
+        - {"device_id": "phone-1", "last_seen_ms": 1760000000000, "region": "eu-west"}
+    DevicesResponse:
+      type: "object"
+      description: "Response to `GET /v1/devices`."
+      required: ["devices"]
+      properties:
+        devices: {"type": "array", "description": "The caller's devices that have an id, most recently seen first.", "items": {"$ref": "#/components/schemas/DeviceView"}}
+      examples:
+        - {"devices": [{"device_id": "phone-1", "last_seen_ms": 1760000000000, "region": "eu-west"}]}
+    Durability:
+      type: "string"
+      description: "The replication that a change reaches before it is acknowledged.\n\n- `region`: A quorum within the home datacenter.\n- `multi-region`: A quorum across the zone's datacenters."
+      enum: ["region", "multi-region"]
+    EdgeEntry:
+      type: "object"
+      description: "An edge that accepts clients."
+      required: ["region", "url"]
+      properties:
+        region: {"type": "string", "description": "The name of the edge's region."}
+        url: {"type": "string", "description": "The base URL without a trailing slash, such as `https://edge.example.org`."}
+      examples:
+        - {"region": "eu-west", "url": "https://eu.chat.example"}
+    EditMessage:
+      type: "object"
+      description: "Request body of `PATCH /v1/conversations/{id}/messages/{seq}`."
+      required: ["client_msg_id", "body"]
+      additionalProperties: false
+      properties:
+        body: {"type": "string", "description": "The new text, 1 to 16384 bytes of UTF-8.", "maxLength": 16384, "minLength": 1}
+        client_msg_id: {"type": "string", "description": "The caller's idempotency key for the edit.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
+        mentions: {"type": "array", "description": "The new list of mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "The new `meta`: arbitrary JSON of up to 4096 bytes."}
+      examples:
+        - {"body": "Ship passed the cape at dawn.", "client_msg_id": "b-4"}
+    ErrorCode:
+      type: "string"
+      description: "A stable, machine-readable error code. See `errors.md` for meanings and remedies.\n\n- `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.\n- `unknown_type`: The server does not support this frame type.\n- `too_large`: A frame, body or field exceeds its size limit.\n- `unauthenticated`: The token is missing or invalid.\n- `token_expired`: The token has expired.\n- `forbidden`: The user's role or token does not permit the operation.\n- `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.\n- `blocked`: The other user of the direct conversation has blocked the caller.\n- `not_found`: The resource does not exist in the user's tenant.\n- `bad_request`: The request is well formed but invalid.\n- `rate_limited`: A rate limit was exceeded.\n- `quota_exceeded`: A tenant quota has been reached. Waiting does not help.\n- `client_msg_id_reused`: The `client_msg_id` was already used with different content.\n- `invite_expired`: The invite link has expired.\n- `invite_used_up`: The invite link has reached its maximum number of uses.\n- `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.\n- `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.\n- `cursor_expired`: The event cursor is too old, or too many events were missed.\n- `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.\n- `residency_denied`: The tenant's residency zone does not permit the operation.\n- `wrong_zone`: This edge is not allowed to serve the tenant's zone.\n- `draining`: This edge is draining.\n- `overloaded`: The node is overloaded.\n- `internal`: The server encountered a bug.\n- `unsupported`: The deployment is not configured for this operation."
+      enum: ["bad_frame", "unknown_type", "too_large", "unauthenticated", "token_expired", "forbidden", "not_a_member", "blocked", "not_found", "bad_request", "rate_limited", "quota_exceeded", "client_msg_id_reused", "invite_expired", "invite_used_up", "conflict", "resume_invalid", "cursor_expired", "home_unavailable", "residency_denied", "wrong_zone", "draining", "overloaded", "internal", "unsupported"]
+    GroupPayload:
+      type: "object"
+      description: "A conversation of any kind, as seen by its members."
+      required: ["conversation_id", "kind", "name", "zone", "home_region", "acting_region", "durability", "epoch", "head_seq", "member_count", "members", "topic", "avatar_media_id", "post_policy", "join_policy", "pins"]
+      properties:
+        acting_region: {"type": "string", "description": "The region that currently serves the conversation."}
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the group's avatar, or null if none is set."}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        durability: {"$ref": "#/components/schemas/Durability", "description": "The durability class of its messages."}
+        epoch: {"type": "integer", "description": "The epoch of the latest change. Never decreases.", "minimum": 0}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        home_region: {"type": "string", "description": "The conversation's home region."}
+        join_policy: {"$ref": "#/components/schemas/JoinPolicy", "description": "The members who may create invite links."}
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        member_count: {"type": "integer", "description": "The total number of members.", "minimum": 0}
+        members: {"type": "array", "description": "One page of members.", "items": {"$ref": "#/components/schemas/MemberPayload"}}
+        members_next: {"type": "string", "description": "Pass this as `members_after` to get the next page. Absent on the last page."}
+        name: {"type": ["string", "null"], "description": "The group name, or null for a direct conversation."}
+        pins: {"type": "array", "description": "The `seq` of each pinned message, in the order in which they were pinned.", "items": {"type": "integer", "minimum": 0}}
+        post_policy: {"$ref": "#/components/schemas/PostPolicy", "description": "The members who may post in a group."}
+        topic: {"type": ["string", "null"], "description": "The topic, or null if none is set."}
+        zone: {"type": "string", "description": "The residency zone in which the conversation is stored."}
+      examples:
+        - {"acting_region": "us-east", "avatar_media_id": null, "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "durability": "multi-region", "epoch": 3, "head_seq": 42, "home_region": "us-east", "join_policy": "invite", "kind": "group", "member_count": 2, "members": [{"joined_seq": 1, "role": "owner", "user_id": "alice"}, {"joined_seq": 1, "role": "member", "user_id": "bob"}], "name": "lighthouse keepers", "pins": [7], "post_policy": "all", "topic": "who lights the lamp", "zone": "global"}
+    HistoryResponse:
+      type: "object"
+      description: "A page of messages."
+      required: ["messages", "head_seq", "ver", "has_more"]
+      properties:
+        has_more: {"type": "boolean", "description": "Whether more messages exist in the paging direction."}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        messages: {"type": "array", "description": "The messages, oldest first.", "items": {"$ref": "#/components/schemas/MessagePayload"}}
+        ver: {"type": "integer", "description": "The `ver` of the latest change. The page shows the messages as of this version.", "minimum": 0}
+      examples:
+        - {"has_more": false, "head_seq": 0, "messages": [], "ver": 1}
+    Hook:
+      type: "object"
+      description: "An incoming webhook."
+      required: ["hook_id", "user_id", "name", "created_by", "created_ms"]
+      properties:
+        created_by: {"type": "string"}
+        created_ms: {"type": "integer", "description": "When the webhook was created, in Unix milliseconds.", "minimum": 0}
+        hook_id: {"type": "string"}
+        name: {"type": ["string", "null"], "description": "The default `username` of its messages."}
+        url: {"type": "string", "description": "The secret URL. Returned only on creation."}
+        user_id: {"type": "string", "description": "The `sender` of the webhook's messages."}
+      examples:
+        - {"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "user_id": "hook:fe71e094a1c22f66"}
+    HookList:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/hooks`."
+      required: ["hooks"]
+      properties:
+        hooks: {"type": "array", "items": {"$ref": "#/components/schemas/Hook"}}
+      examples:
+        - {"hooks": [{"created_by": "alice", "created_ms": 1767225600123, "hook_id": "fe71e094a1c22f66", "name": "CI", "user_id": "hook:fe71e094a1c22f66"}]}
+    InboxEntry:
+      type: "object"
+      description: "A conversation in a user's inbox."
+      required: ["conversation_id", "kind", "name", "head_seq", "read_seq", "unread", "last_ts_ms", "mentions", "settings"]
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        counterpart: {"type": "string", "description": "The other user in a direct conversation."}
+        head_seq: {"type": "integer", "description": "The `seq` of the latest message, or 0 if there is none.", "minimum": 0}
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "The kind of conversation."}
+        last: {"$ref": "#/components/schemas/LastEntry", "description": "The latest message. Absent if the conversation has no messages."}
+        last_ts_ms: {"type": "integer", "description": "Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later.", "minimum": 0}
+        mentions: {"type": "integer", "description": "Number of unread messages that mention the user, capped at 50.", "minimum": 0}
+        name: {"type": ["string", "null"], "description": "The name of the group, if the conversation is one."}
+        read_seq: {"type": "integer", "description": "The highest `seq` that the user has read.", "minimum": 0}
+        settings: {"$ref": "#/components/schemas/ConversationSettingsPayload", "description": "The user's settings for the conversation."}
+        unread: {"type": "integer", "description": "Number of unread messages: `head_seq - max(read_seq, joined_seq - 1)`.", "minimum": 0}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "head_seq": 42, "kind": "group", "last": {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}, "last_ts_ms": 1767225600123, "mentions": 1, "name": "lighthouse keepers", "read_seq": 40, "settings": {"archived": false, "muted_until_ms": null, "notify": "all", "pinned": true}, "unread": 2}
+    InboxResponse:
+      type: "object"
+      description: "Response to `GET /v1/inbox`."
+      required: ["conversations", "next"]
+      properties:
+        conversations: {"type": "array", "description": "One page of the user's conversations.", "items": {"$ref": "#/components/schemas/InboxEntry"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"conversations": [], "next": null}
+    InviteResponse:
+      type: "object"
+      description: "A newly created invite link."
+      required: ["code", "url", "expires_at_ms"]
+      properties:
+        code: {"type": "string", "description": "The secret code for `POST /v1/invites/{code}`. It is returned only once and is not stored."}
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        url: {"type": "string", "description": "The URL to POST to in order to join."}
+      examples:
+        - {"code": "inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "expires_at_ms": 1767312000000, "url": "http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"}
+    IssuerEntry:
+      type: "object"
+      description: "An identity provider that supports the authorization code flow with PKCE."
+      required: ["name", "issuer", "client_id", "scopes", "resource"]
+      properties:
+        client_id: {"type": "string", "description": "The id of a public OAuth client."}
+        issuer: {"type": "string", "description": "The `iss` claim of its tokens."}
+        name: {"type": "string", "description": "The name of the provider's tenant."}
+        resource: {"type": ["string", "null"], "description": "The resource indicator (RFC 8707), or null if none should be sent."}
+        scopes: {"type": "array", "description": "The scopes to request.", "items": {"type": "string"}}
+      examples:
+        - {"client_id": "hearth-web", "issuer": "https://id.acme.example", "name": "acme", "resource": "https://chat.example", "scopes": ["openid"]}
+    JoinPolicy:
+      type: "string"
+      description: "The members who may create invite links.\n\n- `invite`: Admins and owners only.\n- `link`: All members."
+      enum: ["invite", "link"]
+    LastEntry:
+      type: "object"
+      description: "A preview of a conversation's latest message."
+      required: ["seq", "sender", "preview", "ts_ms"]
+      properties:
+        preview: {"type": "string", "description": "The first 120 characters. Empty if the message was deleted or the server cannot read it."}
+        sender: {"type": "string", "description": "The user who sent the message."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the message was ordered, in Unix milliseconds.", "minimum": 0}
+      examples:
+        - {"preview": "Fog from the west, @alice", "sender": "bob", "seq": 42, "ts_ms": 1767225600123}
+    LimitsResponse:
+      type: "object"
+      description: "The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period."
+      required: ["sends_per_second", "sends_burst", "conversations_per_minute", "conversations_burst", "members_added_per_hour", "requests_per_minute", "frames_per_second", "sessions_per_device_type", "conversations_per_user", "group_members", "members_per_change", "frame_bytes", "body_bytes", "http_body_bytes"]
+      properties:
+        body_bytes: {"type": "integer", "description": "Maximum size of a message body, in bytes.", "minimum": 0}
+        conversations_burst: {"type": "integer", "description": "Burst size for new conversations.", "minimum": 0}
+        conversations_per_minute: {"type": "integer", "description": "New conversations per minute.", "minimum": 0}
+        conversations_per_user: {"type": "integer", "description": "Number of conversations at which a user can no longer open another.", "minimum": 0}
+        frame_bytes: {"type": "integer", "description": "Maximum size of a client text frame, in bytes.", "minimum": 0}
+        frames_per_second: {"type": "integer", "description": "Frames other than messages per second.", "minimum": 0}
+        group_members: {"type": "integer", "description": "Maximum number of members in a group.", "minimum": 0}
+        http_body_bytes: {"type": "integer", "description": "Maximum size of an HTTP request body, in bytes.", "minimum": 0}
+        members_added_per_hour: {"type": "integer", "description": "Users added to conversations per hour.", "minimum": 0}
+        members_per_change: {"type": "integer", "description": "Maximum number of users in one membership change.", "minimum": 0}
+        requests_per_minute: {"type": "integer", "description": "HTTP requests per minute.", "minimum": 0}
+        sends_burst: {"type": "integer", "description": "Burst size for messages.", "minimum": 0}
+        sends_per_second: {"type": "integer", "description": "Messages per second.", "minimum": 0}
+        sessions_per_device_type: {"type": "integer", "description": "Maximum concurrent sessions per device type.", "minimum": 0}
+      examples:
+        - {"body_bytes": 16384, "conversations_burst": 50, "conversations_per_minute": 5, "conversations_per_user": 10000, "frame_bytes": 65536, "frames_per_second": 50, "group_members": 10000, "http_body_bytes": 262144, "members_added_per_hour": 10000, "members_per_change": 1000, "requests_per_minute": 600, "sends_burst": 60, "sends_per_second": 20, "sessions_per_device_type": 10}
+    LinksCondition:
+      type: "object"
+      description: "The text links to a host in `deny`, or to a host that is not in `allow`."
+      required: ["kind"]
+      additionalProperties: false
+      properties:
+        allow: {"type": "array", "items": {"type": "string"}}
+        deny: {"type": "array", "items": {"type": "string"}}
+        kind: {"type": "string", "const": "links"}
+      examples:
+        - {"allow": ["example.org"], "kind": "links"}
+    MePayload:
+      type: "object"
+      description: "The caller's own profile and private settings. Also the payload of `user.updated`."
+      required: ["user_id", "display_name", "avatar_media_id", "status_text", "settings"]
+      properties:
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
+        bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
+        display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
+        settings: {"$ref": "#/components/schemas/UserSettingsPayload", "description": "The user's privacy and notification settings."}
+        status_text: {"type": ["string", "null"], "description": "The user's status text."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"avatar_media_id": null, "display_name": "Alice Moreau", "settings": {"push_preview": "sender", "read_receipts": true, "show_last_seen": false}, "status_text": "On watch", "user_id": "alice"}
+    MediaPayload:
+      type: "object"
+      description: "Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`."
+      required: ["media_id", "state", "name", "content_type", "bytes"]
+      properties:
+        bytes: {"type": "integer", "description": "The size in bytes. Once the file is ready, this is the download size.", "minimum": 0}
+        content_type: {"type": "string", "description": "The media type. Once the file is ready, this is detected from the content."}
+        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "minimum": 0}
+        height: {"type": "integer", "description": "Image height in pixels.", "minimum": 0}
+        media_id: {"type": "string", "description": "The file's id."}
+        name: {"type": "string", "description": "The file name given by the uploader."}
+        reason: {"type": "string", "description": "The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large` or `scanner`."}
+        sha256: {"type": "string", "description": "The SHA-256 of the download, in hex."}
+        state: {"$ref": "#/components/schemas/MediaState", "description": "The processing state. Only a ready file has URLs."}
+        thumbnail_url: {"type": "string", "description": "For an image, the URL of a thumbnail of at most 480 pixels per side."}
+        url: {"type": "string", "description": "A signed URL that needs no token."}
+        width: {"type": "integer", "description": "Image width in pixels.", "minimum": 0}
+      examples:
+        - {"bytes": 48213, "content_type": "image/jpeg", "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "name": "lamp.jpg", "state": "scanning"}
+    MediaState:
+      type: "string"
+      description: "The processing state of a file.\n\n- `uploading`: The upload has not been completed.\n- `scanning`: The content is being checked.\n- `ready`: The file can be attached and downloaded.\n- `rejected`: The file failed a check and is never served."
+      enum: ["uploading", "scanning", "ready", "rejected"]
+    MemberPayload:
+      type: "object"
+      description: "A member of a conversation."
+      required: ["user_id", "role", "joined_seq"]
+      properties:
+        joined_seq: {"type": "integer", "description": "The first `seq` that can count as unread for the member.", "minimum": 0}
+        role: {"$ref": "#/components/schemas/Role", "description": "The member's role."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"joined_seq": 1, "role": "owner", "user_id": "alice"}
+    MessageCopy:
+      type: "object"
+      description: "A copy of a message, kept as evidence."
+      required: ["seq", "sender", "ts_ms", "body"]
+      properties:
+        body: {"type": "string", "description": "The text. Empty if the server cannot read it."}
+        media_ids: {"type": "array", "description": "The ids of the attachments. The files themselves are not copied.", "items": {"type": "string"}}
+        mentions: {"type": "array", "items": {"type": "string"}}
+        meta_json: {"type": "string", "description": "The message's `meta` as JSON text, because it may be nested too deeply for a parser."}
+        reply_to: {"type": "integer", "minimum": 0}
+        sender: {"type": "string"}
+        seq: {"type": "integer", "minimum": 0}
+        thread: {"type": "integer", "minimum": 0}
+        ts_ms: {"type": "integer", "minimum": 0}
+      examples:
+        - {"body": "free money", "sender": "mal", "seq": 7, "ts_ms": 1767225600000}
+    MessagePayload:
+      type: "object"
+      description: "A message: the payload of `message.new` and an element of history pages."
+      required: ["message_id", "seq", "ver", "epoch", "sender", "device_id", "ts_ms", "body"]
+      properties:
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        body_kind: {"type": "string", "description": "Present if the text is unavailable: `sealed`, `opaque` or `unknown`."}
+        bot: {"type": "boolean", "description": "True if the sender is a bot or an incoming webhook. Users cannot set this."}
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key. Older edges include it only in history."}
+        deleted: {"type": "boolean", "description": "True if the message was deleted. It then has no content."}
+        deleted_by: {"type": "string", "description": "The user who deleted the message."}
+        device_id: {"type": "string", "description": "The sending device. Empty if the sender's token had no device."}
+        edited_ts_ms: {"type": "integer", "description": "When the message was last edited, in Unix milliseconds.", "minimum": 0}
+        epoch: {"type": "integer", "description": "The epoch in which the change was committed. Never decreases within a conversation.", "minimum": 0}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string"}, "maxItems": 64}
+        message_id: {"type": "string", "description": "The message id. It is the same for every retry."}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reactions: {"type": "array", "description": "The reactions to the message. Only in history pages.", "items": {"$ref": "#/components/schemas/ReactionEntry"}}
+        recovered: {"type": "boolean", "description": "True if the message was appended again, with a new `seq`, after a lost region returned."}
+        reply_to: {"type": "integer", "description": "The `seq` of the message that this one replies to.", "minimum": 1}
+        sender: {"type": "string", "description": "The user who sent the message."}
+        seq: {"type": "integer", "description": "The `seq` of the message.", "minimum": 0}
+        thread: {"type": "integer", "description": "The `seq` of the thread's root message.", "minimum": 1}
+        thread_last_seq: {"type": "integer", "description": "The `seq` of the latest reply in the thread. Only in history pages.", "minimum": 0}
+        thread_replies: {"type": "integer", "description": "Number of replies in the message's thread. Only in history pages.", "minimum": 0}
+        ts_ms: {"type": "integer", "description": "When the change was ordered, in Unix milliseconds.", "minimum": 0}
+        username: {"type": "string", "description": "The display name under which a webhook posted the message."}
+        ver: {"type": "integer", "description": "Position of the change in its conversation. Starts at 1 and counts every change, not only messages.", "minimum": 0}
+      examples:
+        - {"body": "The lamp is lit.", "device_id": "phone-1", "epoch": 3, "mentions": ["bob"], "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa", "sender": "alice", "seq": 42, "ts_ms": 1767225600123, "ver": 45}
+    Named:
+      type: "object"
+      description: "Request body for creating an incoming webhook or a bot."
+      additionalProperties: false
+      properties:
+        name: {"type": ["string", "null"], "description": "A webhook's default `username`, or a bot's display name.", "maxLength": 128, "minLength": 1}
+      examples:
+        - {"name": "CI"}
+    Notify:
+      type: "string"
+      description: "The messages that trigger a notification.\n\n- `all`: Every message.\n- `mentions`: Only messages that mention the user.\n- `none`: No messages."
+      enum: ["all", "mentions", "none"]
+    OpenConversation:
+      type: "object"
+      description: "Request body of `POST /v1/conversations`."
+      required: ["kind", "user_id"]
+      additionalProperties: false
+      properties:
+        kind: {"$ref": "#/components/schemas/ConversationKind", "description": "Must be `direct`."}
+        user_id: {"type": "string", "description": "The other user. Must not be the caller.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+      examples:
+        - {"kind": "direct", "user_id": "bob"}
+    PatchConversationSettings:
+      type: "object"
+      description: "Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged."
+      additionalProperties: false
+      properties:
+        archived: {"type": ["boolean", "null"], "description": "Whether the conversation is archived."}
+        muted_until_ms: {"type": ["integer", "null"], "description": "Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.", "maximum": 18446744073709551615, "minimum": 0}
+        notify: {"description": "The messages that trigger a notification.", "anyOf": [{"$ref": "#/components/schemas/Notify"}, {"type": "null"}]}
+        pinned: {"type": ["boolean", "null"], "description": "Whether the conversation is listed before unpinned ones."}
+      examples:
+        - {"pinned": true}
+    PatchMe:
+      type: "object"
+      description: "Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string clears a text field."
+      additionalProperties: false
+      properties:
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the avatar.", "pattern": "^[A-Za-z0-9_-]{0,64}$"}
+        display_name: {"type": ["string", "null"], "description": "The display name: at most 128 bytes, without control or bidirectional formatting characters.", "maxLength": 128, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+        settings: {"description": "The settings to change.", "anyOf": [{"$ref": "#/components/schemas/PatchUserSettings"}, {"type": "null"}]}
+        status_text: {"type": ["string", "null"], "description": "The status text, at most 512 bytes.", "maxLength": 512, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]*$"}
+      examples:
+        - {"display_name": "Alice Moreau", "status_text": null}
+    PatchUserSettings:
+      type: "object"
+      description: "Changes to a user's settings. Omitted fields are left unchanged."
+      additionalProperties: false
+      properties:
+        push_preview: {"description": "The amount of detail shown in push notifications.", "anyOf": [{"$ref": "#/components/schemas/PushPreview"}, {"type": "null"}]}
+        read_receipts: {"type": ["boolean", "null"], "description": "Whether the user sends and receives read receipts."}
+        show_last_seen: {"type": ["boolean", "null"], "description": "Whether other users can see when the user was last online."}
+      examples:
+        - {"show_last_seen": false}
+    PollResponse:
+      type: "object"
+      description: "Response to `GET /v1/poll`."
+      required: ["events", "cursor"]
+      properties:
+        cursor: {"type": "string", "description": "The `cursor` for the next request, valid at any edge."}
+        events: {"type": "array", "description": "The events as stream frames, in order.", "items": {}}
+      examples:
+        - {"cursor": "gq3kZ7i4G6m2B5d7", "events": []}
+    PostMessage:
+      type: "object"
+      description: "Request body of `POST /v1/messages`."
+      required: ["conversation_id", "client_msg_id", "body"]
+      additionalProperties: false
+      properties:
+        attachments: {"type": "array", "description": "Attached files. In a send, each must be ready and readable by the sender.", "items": {"$ref": "#/components/schemas/AttachmentPayload"}, "maxItems": 10}
+        body: {"type": "string", "description": "The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted.", "maxLength": 16384}
+        client_msg_id: {"type": "string", "description": "The sender's idempotency key for the message, remembered for 30 days.", "pattern": "^[A-Za-z0-9_-]{1,64}$"}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId", "description": "The conversation id."}
+        mentions: {"type": "array", "description": "Ids of the mentioned users.", "items": {"type": "string", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}, "maxItems": 64}
+        meta: {"description": "Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte."}
+        reply_to: {"type": ["integer", "null"], "description": "The `seq` of the message that this one replies to.", "maximum": 18446744073709551615, "minimum": 1}
+        thread: {"type": ["integer", "null"], "description": "The `seq` of the thread's root message.", "maximum": 18446744073709551615, "minimum": 1}
+      examples:
+        - {"body": "The lamp is lit.", "client_msg_id": "a-1", "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "mentions": ["bob"], "meta": {"mood": "calm"}}
+    PostPolicy:
+      type: "string"
+      description: "The members who may post in a group.\n\n- `all`: All members.\n- `admins`: Admins and owners only."
+      enum: ["all", "admins"]
+    Problem:
+      type: "object"
+      description: "An error response in the `application/problem+json` format (RFC 9457)."
+      required: ["type", "title", "status", "code", "detail"]
+      properties:
+        alternatives: {"type": "array", "description": "URLs of other edges to try. Sent with `wrong_zone` and `draining`.", "items": {"type": "string"}}
+        code: {"$ref": "#/components/schemas/ErrorCode", "description": "The machine-readable error code."}
+        detail: {"type": "string", "description": "A human-readable description of this occurrence."}
+        retry_after_ms: {"type": "integer", "description": "Suggested delay before retrying, in milliseconds.", "minimum": 0}
+        status: {"type": "integer", "description": "The HTTP status code.", "maximum": 65535, "minimum": 0}
+        title: {"type": "string", "description": "A human-readable summary of the error code."}
+        type: {"type": "string", "description": "Always `about:blank`. Use `code` to identify the error."}
+      examples:
+        - {"type": "about:blank", "alternatives": ["http://127.0.0.1:8081"], "code": "wrong_zone", "detail": "this edge may not serve the tenant's zone", "status": 421, "title": "Wrong zone"}
+    PushPreview:
+      type: "string"
+      description: "The amount of detail shown in push notifications.\n\n- `none`: Only the fact that a message arrived.\n- `sender`: The sender.\n- `full`: The sender and the text."
+      enum: ["none", "sender", "full"]
+    RateCondition:
+      type: "object"
+      description: "The sender has sent `messages` other messages to the conversation within the window."
+      required: ["kind", "messages", "window_s"]
+      additionalProperties: false
+      properties:
+        kind: {"type": "string", "const": "rate"}
+        messages: {"type": "integer", "maximum": 100, "minimum": 1}
+        window_s: {"type": "integer", "maximum": 3600, "minimum": 1}
+      examples:
+        - {"kind": "rate", "messages": 20, "window_s": 10}
+    ReactionEntry:
+      type: "object"
+      description: "The aggregate of one kind of reaction to a message."
+      required: ["emoji", "count", "me"]
+      properties:
+        count: {"type": "integer", "description": "Number of users with this reaction.", "minimum": 0}
+        emoji: {"type": "string", "description": "The reaction."}
+        me: {"type": "boolean", "description": "Whether the caller is one of them."}
+      examples:
+        - {"count": 2, "emoji": "👍", "me": true}
+    ReceiptsEntry:
+      type: "object"
+      description: "The read and delivery positions of one member."
+      required: ["user_id", "delivered_seq", "devices"]
+      properties:
+        delivered_seq: {"type": "integer", "description": "The highest `seq` delivered to any of the member's devices.", "minimum": 0}
+        devices: {"type": "array", "description": "The delivery position of each device that has an id.", "items": {"$ref": "#/components/schemas/DeviceReceipt"}}
+        read_seq: {"type": "integer", "description": "The highest `seq` that the member has read, counting their own messages. Absent if hidden from the caller.", "minimum": 0}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"delivered_seq": 41, "devices": [{"delivered_seq": 41, "device_id": "phone-1"}], "read_seq": 40, "user_id": "bob"}
+    ReceiptsResponse:
+      type: "object"
+      description: "Response to `GET /v1/conversations/{id}/receipts`."
+      required: ["members"]
+      properties:
+        members: {"type": "array", "description": "The members, ordered by user id. Contains only the caller if the conversation has more than 200 members.", "items": {"$ref": "#/components/schemas/ReceiptsEntry"}}
+        read_count: {"type": "integer", "description": "Number of members who have read the requested `seq`.", "minimum": 0}
+      examples:
+        - {"members": [], "read_count": 0}
+    ReportCreated:
+      type: "object"
+      description: "Response to `POST /v1/reports`."
+      required: ["report_id"]
+      properties:
+        report_id: {"type": "string"}
+      examples:
+        - {"report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f"}
+    ReportDecision:
+      type: "object"
+      description: "An action that a moderator took on a report."
+      required: ["action", "by", "ts_ms"]
+      properties:
+        action: {"type": "string", "enum": ["dismiss", "delete_message", "suspend_user", "release"]}
+        by: {"type": "string"}
+        ts_ms: {"type": "integer", "minimum": 0}
+      examples:
+        - {"action": "dismiss", "by": "ada", "ts_ms": 1767225600000}
+    ReportPage:
+      type: "object"
+      description: "Response to `GET /v1/moderation/reports`."
+      required: ["reports", "next"]
+      properties:
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+        reports: {"type": "array", "items": {"$ref": "#/components/schemas/ReportView"}}
+      examples:
+        - {"next": null, "reports": []}
+    ReportView:
+      type: "object"
+      description: "A report as shown to moderators."
+      required: ["report_id", "state", "conversation_id", "seq", "sender", "reason", "ts_ms", "actions"]
+      properties:
+        actions: {"type": "array", "description": "The actions taken, oldest first. Each action appears at most once.", "items": {"$ref": "#/components/schemas/ReportDecision"}}
+        context: {"type": "array", "description": "The preceding messages, oldest first.", "items": {"$ref": "#/components/schemas/MessageCopy"}}
+        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        message: {"$ref": "#/components/schemas/MessageCopy", "description": "The reported message. Absent if the evidence was erased."}
+        note: {"type": "string", "description": "The reporter's note."}
+        reason: {"type": "string", "description": "The reporter's reason, or the name of the rule."}
+        report_id: {"type": "string"}
+        reporter: {"type": "string", "description": "The reporting user. Absent if a rule filed the report."}
+        sender: {"type": "string"}
+        seq: {"type": "integer", "minimum": 0}
+        state: {"type": "string", "enum": ["open", "resolved"]}
+        ts_ms: {"type": "integer", "description": "When the report was filed, in Unix milliseconds.", "minimum": 0}
+        verdict: {"type": "string", "description": "The rule's verdict. Absent if a user filed the report.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "enum": ["flag", "hold", "delete"]}
+      examples:
+        - {"actions": [], "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "reason": "spam", "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f", "reporter": "ann", "sender": "mal", "seq": 7, "state": "open", "ts_ms": 1767225600000}
+    ResolveReport:
+      type: "object"
+      description: "Request body of `POST /v1/moderation/reports/{id}`."
+      required: ["action"]
+      additionalProperties: false
+      properties:
+        action: {"type": "string", "enum": ["dismiss", "delete_message", "suspend_user", "release"]}
+        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "maximum": 4294967295, "minimum": 1}
+        reason: {"type": ["string", "null"], "description": "For `suspend_user`, the reason shown to the suspended user.", "maxLength": 256}
+      examples:
+        - {"action": "suspend_user", "duration_s": 86400, "reason": "threats"}
+    Role:
+      type: "string"
+      description: "A member's role in a conversation.\n\n- `member`: Can read and post.\n- `admin`: Can also add and remove members.\n- `owner`: Can also assign roles."
+      enum: ["member", "admin", "owner"]
+    Rule:
+      type: "object"
+      description: "An automatic moderation rule."
+      required: ["name", "when", "action"]
+      additionalProperties: false
+      properties:
+        action: {"type": "string", "description": "The action taken on a message that matches a rule, from mildest to most severe.\n\n- `flag`: The message is kept and reported to the moderators.\n- `hold`: The message is removed until a moderator releases it.\n- `delete`: The message is removed permanently.", "enum": ["flag", "hold", "delete"]}
+        name: {"type": "string", "description": "The name that appears in reports and in the audit stream.", "maxLength": 64, "minLength": 1}
+        when: {"$ref": "#/components/schemas/RuleCondition"}
+      examples:
+        - {"action": "hold", "name": "scams", "when": {"kind": "words", "words": ["free money"]}}
+    RuleCondition:
+      description: "The condition under which a rule applies."
+      oneOf:
+        - {"$ref": "#/components/schemas/WordsCondition"}
+        - {"$ref": "#/components/schemas/LinksCondition"}
+        - {"$ref": "#/components/schemas/RateCondition"}
+        - {"$ref": "#/components/schemas/ClassifierCondition"}
+    RuleList:
+      type: "object"
+      description: "A tenant's automatic rules."
+      required: ["rules"]
+      additionalProperties: false
+      properties:
+        rules: {"type": "array", "items": {"$ref": "#/components/schemas/Rule"}, "maxItems": 32}
+      examples:
+        - {"rules": []}
+    SearchHit:
+      type: "object"
+      description: "A message that matches a search."
+      required: ["conversation_id", "seq", "sender", "ts_ms", "snippet", "highlights"]
+      properties:
+        conversation_id: {"$ref": "#/components/schemas/ConversationId"}
+        highlights: {"type": "array", "description": "The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap.", "items": {"type": "array", "items": {"type": "integer", "minimum": 0}, "maxItems": 2, "minItems": 2}}
+        sender: {"type": "string"}
+        seq: {"type": "integer", "minimum": 1}
+        snippet: {"type": "string", "description": "Up to 200 characters of the message as plain text."}
+        ts_ms: {"type": "integer", "description": "When the message was sent, in Unix milliseconds.", "minimum": 0}
+      examples:
+        - {"conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6", "highlights": [[0, 3]], "sender": "bob", "seq": 42, "snippet": "Fog from the west", "ts_ms": 1767225600123}
+    SearchResponse:
+      type: "object"
+      description: "Response to `GET /v1/search`."
+      required: ["hits", "next", "complete"]
+      properties:
+        complete: {"type": "boolean", "description": "False if some hits may be missing."}
+        hits: {"type": "array", "items": {"$ref": "#/components/schemas/SearchHit"}}
+        next: {"type": ["string", "null"], "description": "The `cursor` for the next page, or null on the last page."}
+      examples:
+        - {"complete": true, "hits": [], "next": null}
+    StreamTokenRequest:
+      type: "object"
+      description: "Request body of `POST /v1/ws/token`."
+      additionalProperties: false
+      properties:
+        device_id: {"type": ["string", "null"], "description": "The device that will open the stream, 1 to 128 bytes. Defaults to the device in the identity token, or to one generated by the edge.", "maxLength": 128, "minLength": 1, "pattern": "^[^\\u0000-\\u001F\\u007F-\\u009F\\u061C\\u200E\\u200F\\u2028-\\u202E\\u2066-\\u2069\\uFDD0-\\uFDEF\\uFFFE\\uFFFF\U0001FFFE-\U0001FFFF\U0002FFFE-\U0002FFFF\U0003FFFE-\U0003FFFF\U0004FFFE-\U0004FFFF\U0005FFFE-\U0005FFFF\U0006FFFE-\U0006FFFF\U0007FFFE-\U0007FFFF\U0008FFFE-\U0008FFFF\U0009FFFE-\U0009FFFF\U000AFFFE-\U000AFFFF\U000BFFFE-\U000BFFFF\U000CFFFE-\U000CFFFF\U000DFFFE-\U000DFFFF\U000EFFFE-\U000EFFFF\U000FFFFE-\U000FFFFF\U0010FFFE-\U0010FFFF]+$"}
+      examples:
+        - {"device_id": "phone-1"}
+    StreamTokenResponse:
+      type: "object"
+      description: "Response to `POST /v1/ws/token`."
+      required: ["token", "expires_at_ms", "url"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "The expiry time, in Unix milliseconds.", "minimum": 0}
+        token: {"type": "string", "description": "The stream token."}
+        url: {"type": "string", "description": "The URL of the stream."}
+      examples:
+        - {"expires_at_ms": 1767225660000, "token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl", "url": "ws://127.0.0.1:8080/v1/stream"}
+    Subscription:
+      type: "object"
+      description: "An outgoing webhook."
+      required: ["subscription_id", "url", "events", "conversation_id", "state", "created_by", "created_ms"]
+      properties:
+        conversation_id: {"description": "Null if the subscription covers the whole tenant.", "anyOf": [{"$ref": "#/components/schemas/ConversationId"}, {"type": "null"}]}
+        created_by: {"type": "string"}
+        created_ms: {"type": "integer", "description": "When the subscription was created, in Unix milliseconds.", "minimum": 0}
+        events: {"type": "array", "items": {"$ref": "#/components/schemas/WebhookEvent"}}
+        secret: {"type": "string", "description": "The signing secret. Returned only on creation."}
+        state: {"type": "string", "description": "The state of a subscription.\n\n- `active`: Events are delivered.\n- `gone`: The receiver responded with status 410.\n- `left`: The creator can no longer read the conversation.", "enum": ["active", "gone", "left"]}
+        subscription_id: {"type": "string"}
+        url: {"type": "string"}
+      examples:
+        - {"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}
+    SubscriptionList:
+      type: "object"
+      description: "Response to `GET /v1/subscriptions`."
+      required: ["subscriptions"]
+      properties:
+        subscriptions: {"type": "array", "items": {"$ref": "#/components/schemas/Subscription"}}
+      examples:
+        - {"subscriptions": [{"conversation_id": null, "created_by": "alice", "created_ms": 1767225600123, "events": ["message.new"], "state": "active", "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07", "url": "https://bot.example/events"}]}
+    SubscriptionTest:
+      type: "object"
+      description: "The result of delivering a test event."
+      required: ["delivered", "status", "error"]
+      properties:
+        delivered: {"type": "boolean"}
+        error: {"type": ["string", "null"], "description": "The cause of the failure: `status`, `unreachable` or `address_forbidden`."}
+        status: {"type": ["integer", "null"], "description": "The receiver's HTTP status, or null if there was no response.", "maximum": 65535, "minimum": 0}
+      examples:
+        - {"delivered": true, "error": null, "status": 204}
+    SuspendUser:
+      type: "object"
+      description: "Request body of `PUT /v1/moderation/suspensions/{user}`."
+      required: ["reason"]
+      additionalProperties: false
+      properties:
+        duration_s: {"type": ["integer", "null"], "description": "Duration of the suspension in seconds. By default it lasts until it is lifted.", "maximum": 4294967295, "minimum": 1}
+        reason: {"type": "string", "description": "The reason: one line of at most 256 bytes.", "maxLength": 256, "minLength": 1}
+      examples:
+        - {"reason": "spam"}
+    Suspension:
+      type: "object"
+      description: "A user's suspension."
+      required: ["user_id", "reason", "by", "ts_ms"]
+      properties:
+        by: {"type": "string", "description": "The moderator who suspended the user."}
+        reason: {"type": "string", "description": "The reason, which is shown to the user."}
+        ts_ms: {"type": "integer", "description": "When the suspension started, in Unix milliseconds.", "minimum": 0}
+        until_ms: {"type": "integer", "description": "When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.", "minimum": 0}
+        user_id: {"type": "string"}
+      examples:
+        - {"by": "ada", "reason": "spam", "ts_ms": 1767225600000, "user_id": "mal"}
+    SuspensionList:
+      type: "object"
+      description: "Response to `GET /v1/moderation/suspensions`."
+      required: ["suspensions"]
+      properties:
+        suspensions: {"type": "array", "items": {"$ref": "#/components/schemas/Suspension"}}
+      examples:
+        - {"suspensions": []}
+    Upload:
+      type: "object"
+      description: "Upload instructions. Send either the whole file to `url` or each part to its own URL."
+      required: ["method", "url", "headers", "expires_at_ms"]
+      properties:
+        expires_at_ms: {"type": "integer", "description": "When the URLs expire, in Unix milliseconds.", "minimum": 0}
+        headers: {"type": "object", "description": "Headers to send with every upload request.", "additionalProperties": {"type": "string"}}
+        method: {"type": "string", "description": "The HTTP method, always `PUT`."}
+        parts: {"type": "array", "description": "All parts in order. Absent for a small file.", "items": {"$ref": "#/components/schemas/UploadPart"}}
+        url: {"type": "string", "description": "A signed URL that needs no token."}
+      examples:
+        - {"expires_at_ms": 1767225900000, "headers": {}, "method": "PUT", "url": "https://edge.example.org/v1/blobs/TICKET"}
+    UploadPart:
+      type: "object"
+      description: "One part of a multipart upload."
+      required: ["offset", "bytes", "url", "uploaded"]
+      properties:
+        bytes: {"type": "integer", "description": "The exact size of the part in bytes.", "minimum": 0}
+        offset: {"type": "integer", "description": "Byte offset of the part in the file.", "minimum": 0}
+        uploaded: {"type": "boolean", "description": "Whether the part was fully received. A resumed upload can skip it."}
+        url: {"type": "string", "description": "A signed URL that needs no token."}
+      examples:
+        - {"bytes": 8388608, "offset": 0, "uploaded": false, "url": "https://edge.example.org/v1/blobs/TICKET"}
+    UploadResponse:
+      type: "object"
+      description: "Response to `POST /v1/media` and `GET /v1/media/{id}/upload`."
+      required: ["media_id", "upload"]
+      properties:
+        media_id: {"type": "string", "description": "The file's id."}
+        upload: {"$ref": "#/components/schemas/Upload", "description": "Instructions for the upload."}
+      examples:
+        - {"media_id": "med_0001514c7be1a09d44c2f6e83b5d1907", "upload": {"expires_at_ms": 1767225900000, "headers": {}, "method": "PUT", "url": "https://edge.example.org/v1/blobs/TICKET"}}
+    UserPayload:
+      type: "object"
+      description: "A user's profile, visible to everyone in the tenant."
+      required: ["user_id", "display_name", "avatar_media_id", "status_text"]
+      properties:
+        avatar_media_id: {"type": ["string", "null"], "description": "The media id of the user's avatar."}
+        bot: {"type": "boolean", "description": "True if the user is a bot or an incoming webhook."}
+        display_name: {"type": ["string", "null"], "description": "The display name, or null if none is set."}
+        status_text: {"type": ["string", "null"], "description": "The user's status text."}
+        user_id: {"type": "string", "description": "The user id."}
+      examples:
+        - {"avatar_media_id": null, "display_name": "Alice Moreau", "status_text": "On watch", "user_id": "alice"}
+    UserSettingsPayload:
+      type: "object"
+      description: "The user's privacy and notification settings."
+      required: ["read_receipts", "show_last_seen", "push_preview"]
+      properties:
+        push_preview: {"$ref": "#/components/schemas/PushPreview", "description": "The amount of detail shown in push notifications."}
+        read_receipts: {"type": "boolean", "description": "Whether the user sends and receives read receipts."}
+        show_last_seen: {"type": "boolean", "description": "Whether other users can see when the user was last online."}
+      examples:
+        - {"push_preview": "sender", "read_receipts": true, "show_last_seen": false}
+    UsersResponse:
+      type: "object"
+      description: "Response to `GET /v1/users`."
+      required: ["users"]
+      properties:
+        users: {"type": "array", "description": "The users that were found.", "items": {"$ref": "#/components/schemas/UserPayload"}}
+      examples:
+        - {"users": [{"avatar_media_id": null, "display_name": "Alice Moreau", "status_text": "On watch", "user_id": "alice"}]}
+    WebhookEvent:
+      type: "string"
+      description: "An event type that a subscription can receive."
+      enum: ["message.new", "message.edited", "message.deleted", "reaction", "conversation.updated"]
+    WordsCondition:
+      type: "object"
+      description: "The text contains one of these words or phrases."
+      required: ["kind", "words"]
+      additionalProperties: false
+      properties:
+        kind: {"type": "string", "const": "words"}
+        words: {"type": "array", "items": {"type": "string"}}
+      examples:
+        - {"kind": "words", "words": ["scam*"]}

@@ -99,6 +99,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     ),
     ("test-cluster", &[]),
     ("tidy", &[]),
+    ("api-reference", &["hooks", "moderation", "search", "wire"]),
     ("fuzz", EVERYONE),
     ("hearth", EVERYONE),
     ("sim", EVERYONE),

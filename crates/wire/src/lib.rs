@@ -34,6 +34,8 @@ pub mod message;
 pub mod person;
 pub mod presence;
 pub mod receipt;
+#[cfg(feature = "schema")]
+pub mod schema;
 pub mod service;
 pub mod signal;
 pub mod stream;

@@ -36,6 +36,7 @@ impl Default for UserSettings {
 /// The amount of detail shown in push notifications.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum PushPreview {
     /// Only the fact that a message arrived.
     None,
@@ -81,6 +82,7 @@ pub struct ConversationSettings {
 /// The messages that trigger a notification.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum Notify {
     /// Every message.
     #[default]

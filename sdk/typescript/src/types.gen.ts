@@ -12,7 +12,7 @@ export interface paths {
         put?: never;
         /**
          * Exchange an identity token for a stream token
-         * @description A stream token lives 60 s or less and opens streams for this user and device. Browsers, which have to put it into a subprotocol, should never use their identity token there.
+         * @description A stream token is valid for at most 60 seconds and opens streams for one user and device. Browsers must pass the token in a subprotocol, and should always use a stream token there instead of the identity token.
          */
         post: operations["createStreamToken"];
         delete?: never;
@@ -30,9 +30,7 @@ export interface paths {
         };
         /**
          * Upgrade to the WebSocket stream
-         * @description What travels on it stands in `asyncapi.yaml`. The token is checked before the upgrade. It comes as
-         *     `Authorization: Bearer`, or, from browsers, as the second of two subprotocols: `hearth.v1, hearth.token.<jwt>`.
-         *     It never stands in the URL.
+         * @description `asyncapi.yaml` describes the frames. The token is verified before the upgrade. Send it as `Authorization: Bearer` or, from a browser, as the second of two subprotocols (`hearth.v1, hearth.token.<jwt>`). It is never accepted in the URL.
          */
         get: operations["openStream"];
         put?: never;
@@ -54,7 +52,7 @@ export interface paths {
         put?: never;
         /**
          * Open the direct conversation with another user
-         * @description Both users get the same conversation, whoever asks first and from whatever region.
+         * @description Both users get the same conversation, regardless of who opens it first or from which region.
          */
         post: operations["openConversation"];
         delete?: never;
@@ -74,7 +72,7 @@ export interface paths {
         put?: never;
         /**
          * Create a group
-         * @description The caller becomes its owner.
+         * @description The caller becomes the group's owner.
          */
         post: operations["createGroup"];
         delete?: never;
@@ -90,7 +88,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** A conversation, with a page of its members */
+        /** Get a conversation and a page of its members */
         get: operations["readGroup"];
         put?: never;
         post?: never;
@@ -98,8 +96,8 @@ export interface paths {
         options?: never;
         head?: never;
         /**
-         * Change name, topic, picture or rules of a group
-         * @description Admins and owners may. What is left out stays.
+         * Change a group's name, topic, avatar or policies
+         * @description Requires the admin or owner role. Omitted fields are left unchanged.
          */
         patch: operations["changeSettings"];
         trace?: never;
@@ -115,7 +113,7 @@ export interface paths {
         put?: never;
         /**
          * Leave a group
-         * @description When the last owner leaves, the group goes to the admin who is in it longest, or without admins to the member who is.
+         * @description If the last owner leaves, ownership passes to the longest-standing admin or, if there are no admins, to the longest-standing member.
          */
         post: operations["leaveGroup"];
         delete?: never;
@@ -134,8 +132,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Make an invite link
-         * @description Admins and owners may; where `join_policy` is `link`, every member. The code is shown once.
+         * Create an invite link
+         * @description Requires the admin or owner role, unless `join_policy` is `link`. The code is returned only once.
          */
         post: operations["createInvite"];
         /** Revoke all invite links of a group */
@@ -155,13 +153,13 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Join a group by an invite link
-         * @description A code that is wrong, revoked or of another tenant is `not_found`.
+         * Join a group with an invite link
+         * @description Fails with `not_found` if the code is invalid, revoked, or belongs to another tenant.
          */
         post: operations["joinByInvite"];
         /**
          * Revoke an invite link
-         * @description Admins and owners may, and whoever made it.
+         * @description Allowed for admins, owners and the link's creator.
          */
         delete: operations["revokeInvite"];
         options?: never;
@@ -179,11 +177,11 @@ export interface paths {
         get?: never;
         /**
          * Pin a message
-         * @description Whoever may write may pin. It is pinned already is no error.
+         * @description Any member who may post may also pin. Pinning an already pinned message succeeds.
          */
         put: operations["pinMessage"];
         post?: never;
-        /** Take a pin off */
+        /** Unpin a message */
         delete: operations["unpinMessage"];
         options?: never;
         head?: never;
@@ -198,8 +196,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * A page of a thread, oldest first
-         * @description The message that started it, then the replies. Bounds as in the history of the conversation.
+         * Get a page of a thread
+         * @description Returns the root message and then its replies, oldest first. Paging works as for the conversation's history.
          */
         get: operations["readThread"];
         put?: never;
@@ -218,8 +216,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * A page of changes, oldest first
-         * @description What a `sync` by `ver` brings.
+         * Get a page of changes
+         * @description Returns the same changes as a `sync` by `ver`, oldest first.
          */
         get: operations["readChanges"];
         put?: never;
@@ -240,8 +238,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Add and remove members, give roles
-         * @description All or nothing. Admins add and remove members; owners also give and take roles. Everyone may remove themself, except the last owner.
+         * Add members, remove members or assign roles
+         * @description The change is atomic. Admins can add and remove members, and owners can also assign roles. Any member except the last owner can remove themselves.
          */
         post: operations["changeMembers"];
         delete?: never;
@@ -258,8 +256,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * A page of messages, oldest first
-         * @description Without a bound, the newest page. Give one bound at most; it excludes the message that it names.
+         * Get a page of messages
+         * @description Returns messages oldest first. Specify at most one of `before` and `after`; both are exclusive. With neither, the newest page is returned.
          */
         get: operations["readHistory"];
         put?: never;
@@ -278,8 +276,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * How far the members are
-         * @description What each member has read, and what their devices have got. Of a conversation with more than 200 members it shows the caller alone.
+         * Get read and delivery receipts
+         * @description Returns each member's read position and each device's delivery position. In a conversation with more than 200 members, only the caller's are returned.
          */
         get: operations["readReceipts"];
         put?: never;
@@ -302,14 +300,14 @@ export interface paths {
         post?: never;
         /**
          * Delete a message
-         * @description Its author may, and admins and owners of the group. It keeps its seq and loses its content and reactions.
+         * @description Allowed for the author and for the group's admins and owners. The message keeps its `seq` but loses its content and reactions.
          */
         delete: operations["deleteMessage"];
         options?: never;
         head?: never;
         /**
-         * Change what a message of the caller's says
-         * @description Only its author may. Repeated with the same `client_msg_id` it is one edit.
+         * Edit a message
+         * @description Only the author can edit a message. Retries with the same `client_msg_id` are deduplicated.
          */
         patch: operations["editMessage"];
         trace?: never;
@@ -323,12 +321,12 @@ export interface paths {
         };
         get?: never;
         /**
-         * React to a message
-         * @description Reacting so already is no error.
+         * Add a reaction
+         * @description Adding a reaction that already exists succeeds.
          */
         put: operations["react"];
         post?: never;
-        /** Take a reaction back */
+        /** Remove a reaction */
         delete: operations["takeReactionBack"];
         options?: never;
         head?: never;
@@ -345,8 +343,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Send a message without a stream
-         * @description The same `client_msg_id` again gives the same answer with `duplicate` set, for 30 days. Without an answer the outcome is unknown; send the same request again.
+         * Send a message over HTTP
+         * @description For 30 days, a retry with the same `client_msg_id` returns the original result with `duplicate` set. If no response arrives, the outcome is unknown, so send the same request again.
          */
         post: operations["postMessage"];
         delete?: never;
@@ -362,7 +360,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The user's conversations, the one last active first */
+        /** List the caller's conversations, most recently active first */
         get: operations["readInbox"];
         put?: never;
         post?: never;
@@ -386,8 +384,8 @@ export interface paths {
         options?: never;
         head?: never;
         /**
-         * What the caller wants of one of their conversations
-         * @description Any part. It concerns nobody else. The caller's other devices get `conversation.settings`.
+         * Change the caller's settings for a conversation
+         * @description Omitted fields are left unchanged. The settings are private to the caller, whose other devices receive `conversation.settings`.
          */
         patch: operations["configureConversation"];
         trace?: never;
@@ -399,7 +397,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The caller's profile and settings */
+        /** Get the caller's profile and settings */
         get: operations["readMe"];
         put?: never;
         post?: never;
@@ -407,8 +405,8 @@ export interface paths {
         options?: never;
         head?: never;
         /**
-         * Change any part of the caller's profile and settings
-         * @description A text that is null or empty is taken back. The caller's other devices get `user.updated`.
+         * Update the caller's profile and settings
+         * @description Null or an empty string clears a text field. The caller's other devices receive `user.updated`.
          */
         patch: operations["changeMe"];
         trace?: never;
@@ -421,8 +419,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * What a user says of themself
-         * @description A user who has said nothing looks like one of whom nobody has heard.
+         * Get a user's profile
+         * @description A user without a profile is indistinguishable from an unknown user.
          */
         get: operations["readUser"];
         put?: never;
@@ -441,8 +439,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * The profiles of several users
-         * @description Either `ids` or `query`.
+         * Get or search for user profiles
+         * @description Specify either `ids` or `query`.
          */
         get: operations["readUsers"];
         put?: never;
@@ -460,7 +458,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Whom the caller blocks */
+        /** List the users that the caller has blocked */
         get: operations["readBlocks"];
         put?: never;
         post?: never;
@@ -480,11 +478,11 @@ export interface paths {
         get?: never;
         /**
          * Block a user
-         * @description They open no direct conversation with the caller and send nothing into the one that is there. Once this is answered, nothing more arrives.
+         * @description The blocked user can neither open a direct conversation with the caller nor send to an existing one. None of their direct messages are accepted after this request returns.
          */
         put: operations["blockUser"];
         post?: never;
-        /** Block a user no longer */
+        /** Unblock a user */
         delete: operations["unblockUser"];
         options?: never;
         head?: never;
@@ -499,9 +497,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * The live events as server-sent events
-         * @description For places where no WebSocket gets through. Each event has an `id`, which says where the client stands, an `event`, which
-         *     is the frame's type, and as `data` the frame that `asyncapi.yaml` describes.
+         * Receive live events as server-sent events
+         * @description A fallback for networks that block WebSockets. Each event's `id` is the client's cursor, `event` is the frame type, and `data` is the frame as described in `asyncapi.yaml`.
          */
         get: operations["readEvents"];
         put?: never;
@@ -519,7 +516,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The events after a cursor, or the first that come */
+        /** Receive live events by long polling */
         get: operations["poll"];
         put?: never;
         post?: never;
@@ -536,7 +533,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** What the caller may ask of an edge */
+        /** Get the caller's rate and size limits */
         get: operations["readLimits"];
         put?: never;
         post?: never;
@@ -554,8 +551,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Where the edges are
-         * @description Takes no token. An SDK measures the edges that it names and connects to the nearest.
+         * Discover edges and identity providers
+         * @description Requires no token. The SDKs measure the latency to each listed edge and connect to the nearest.
          */
         get: operations["readConfig"];
         put?: never;
@@ -576,8 +573,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * An identity token for any user of a local mesh
-         * @description Only in `hearth up`, and only from the same machine; everywhere else this path does not exist.
+         * Issue an identity token for any user of a local mesh
+         * @description Available only under `hearth up`, and only to clients on the same machine. The route does not exist elsewhere.
          */
         post: operations["createDevToken"];
         delete?: never;
@@ -593,7 +590,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The user's devices in the region of this edge, and all that are registered for push */
+        /** List the caller's devices */
         get: operations["listDevices"];
         put?: never;
         post?: never;
@@ -614,8 +611,8 @@ export interface paths {
         put?: never;
         post?: never;
         /**
-         * End the sessions of a device
-         * @description At all edges of the region, with 4003. Its push registration goes too. Its tokens stay good. To ask again does no harm.
+         * Remove a device
+         * @description Closes the device's sessions with code 4003 at every edge in the region and deletes its push registration. Its tokens remain valid. The request is idempotent.
          */
         delete: operations["removeDevice"];
         options?: never;
@@ -632,12 +629,12 @@ export interface paths {
         };
         get?: never;
         /**
-         * Say where a device receives pushes
-         * @description Replaces the device's registration. A user has at most 16; one more replaces the oldest.
+         * Register a device for push notifications
+         * @description Replaces the device's existing registration. A user can have 16 registrations; a further one replaces the oldest.
          */
         put: operations["registerPush"];
         post?: never;
-        /** Stop the pushes to a device */
+        /** Unregister a device from push notifications */
         delete: operations["unregisterPush"];
         options?: never;
         head?: never;
@@ -651,7 +648,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The key with which a browser subscribes */
+        /** Get the VAPID public key for Web Push subscriptions */
         get: operations["readVapidKey"];
         put?: never;
         post?: never;
@@ -669,8 +666,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Find messages that the caller may read
-         * @description docs/search.md gives the syntax and the lags.
+         * Search the messages that the caller can read
+         * @description The search guide describes the query syntax and indexing delay.
          */
         get: operations["searchMessages"];
         put?: never;
@@ -688,7 +685,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The state of the nearest index, for tenant admins */
+        /** Get the status of the nearest search index (tenant admins) */
         get: operations["readSearchStatus"];
         put?: never;
         post?: never;
@@ -708,8 +705,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Rebuild the zone's indexes while queries go on, for tenant admins
-         * @description At most once an hour.
+         * Rebuild the zone's search indexes (tenant admins)
+         * @description Queries continue during the rebuild. Allowed at most once per hour.
          */
         post: operations["rebuildSearch"];
         delete?: never;
@@ -728,8 +725,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Announce a file and get the URLs for its upload
-         * @description Send the whole file to `upload.url`, or each of `upload.parts` to its own URL. Then complete the upload.
+         * Start a file upload
+         * @description Send the whole file to `upload.url`, or each of `upload.parts` to its own URL, and then complete the upload.
          */
         post: operations["createMedia"];
         delete?: never;
@@ -746,8 +743,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Describe a file and get the URLs for its download
-         * @description For its owner, and for users who can see a message or an avatar with it. Others get `not_found`.
+         * Get a file's metadata and download URLs
+         * @description Allowed for the uploader and for users who can see a message or avatar that uses the file. Other users get `not_found`.
          */
         get: operations["readMedia"];
         put?: never;
@@ -766,8 +763,8 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Get fresh URLs for an upload, and learn which parts have arrived
-         * @description A completed upload is `conflict`.
+         * Resume an upload
+         * @description Returns fresh URLs and marks the parts that were received. Fails with `conflict` if the upload is already complete.
          */
         get: operations["resumeUpload"];
         put?: never;
@@ -789,7 +786,7 @@ export interface paths {
         put?: never;
         /**
          * Complete an upload
-         * @description It may be repeated. Missing bytes are `conflict`. While the state is `scanning`, ask again.
+         * @description The request is idempotent. It fails with `conflict` if data is missing. Repeat it while the state is `scanning`.
          */
         post: operations["completeUpload"];
         delete?: never;
@@ -806,11 +803,11 @@ export interface paths {
             cookie?: never;
         };
         /**
-         * Download by a signed URL
-         * @description A `Range` header may name one range.
+         * Download a file with a signed URL
+         * @description Supports a `Range` header with a single range.
          */
         get: operations["readBlob"];
-        /** Upload by a signed URL */
+        /** Upload data with a signed URL */
         put: operations["writeBlob"];
         post?: never;
         delete?: never;
@@ -830,8 +827,8 @@ export interface paths {
         get: operations["listHooks"];
         put?: never;
         /**
-         * Make an incoming webhook
-         * @description Admins and owners of a group or channel may. The URL is shown once.
+         * Create an incoming webhook
+         * @description Requires the admin or owner role in a group or channel. The URL is returned only once.
          */
         post: operations["createHook"];
         delete?: never;
@@ -867,8 +864,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Post as a hook
-         * @description The URL is the credential. The JSON may also come in the form field `payload`.
+         * Post a message through an incoming webhook
+         * @description The URL is the credential. The JSON can also be sent in the form field `payload`.
          */
         post: operations["postToHook"];
         delete?: never;
@@ -887,8 +884,8 @@ export interface paths {
         get?: never;
         put?: never;
         /**
-         * Post as a hook
-         * @description For senders that append `/slack` or `/discord`. The body decides how it is read.
+         * Post a message through an incoming webhook
+         * @description For senders that append `/slack` or `/discord` to the URL. The format is detected from the body.
          */
         post: operations["postToHookWithSuffix"];
         delete?: never;
@@ -908,8 +905,8 @@ export interface paths {
         get: operations["listSubscriptions"];
         put?: never;
         /**
-         * Make an outgoing webhook
-         * @description Members may subscribe to a conversation, and tenant admins to all. The secret is shown once.
+         * Create an outgoing webhook
+         * @description Members can subscribe to a conversation, and tenant admins to the whole tenant. The secret is returned only once.
          */
         post: operations["subscribe"];
         delete?: never;
@@ -944,7 +941,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Send one test event */
+        /** Send a test event */
         post: operations["testSubscription"];
         delete?: never;
         options?: never;
@@ -959,7 +956,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** List the events that were given up */
+        /** List events that could not be delivered */
         get: operations["listDeadLetters"];
         put?: never;
         post?: never;
@@ -978,13 +975,13 @@ export interface paths {
         };
         /**
          * List bots
-         * @description For tenant admins.
+         * @description Requires the `tenant_admin` role.
          */
         get: operations["listBots"];
         put?: never;
         /**
-         * Make a bot
-         * @description For tenant admins. The token is shown once.
+         * Create a bot
+         * @description Requires the `tenant_admin` role. The token is returned only once.
          */
         post: operations["createBot"];
         delete?: never;
@@ -1005,7 +1002,7 @@ export interface paths {
         post?: never;
         /**
          * Delete a bot
-         * @description For tenant admins.
+         * @description Requires the `tenant_admin` role.
          */
         delete: operations["deleteBot"];
         options?: never;
@@ -1022,7 +1019,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Report a message that the caller may read */
+        /** Report a message to the moderators */
         post: operations["createReport"];
         delete?: never;
         options?: never;
@@ -1037,7 +1034,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** Reports, newest first (moderators) */
+        /** List reports, newest first (moderators) */
         get: operations["readReports"];
         put?: never;
         post?: never;
@@ -1056,7 +1053,7 @@ export interface paths {
         };
         get?: never;
         put?: never;
-        /** Act on a report (moderators) */
+        /** Resolve a report (moderators) */
         post: operations["resolveReport"];
         delete?: never;
         options?: never;
@@ -1088,7 +1085,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The suspensions in force (moderators) */
+        /** List active suspensions (moderators) */
         get: operations["readSuspensions"];
         put?: never;
         post?: never;
@@ -1123,7 +1120,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The automatic rules (tenant admins) */
+        /** Get the automatic rules (tenant admins) */
         get: operations["readRules"];
         /** Replace the automatic rules (tenant admins) */
         put: operations["setRules"];
@@ -1141,7 +1138,7 @@ export interface paths {
             path?: never;
             cookie?: never;
         };
-        /** The audit stream, newest first (moderators) */
+        /** List audit entries, newest first (moderators) */
         get: operations["readAudit"];
         put?: never;
         post?: never;
@@ -1195,380 +1192,429 @@ export interface components {
             ping: unknown;
         };
         /**
-         * @description RFC 9457.
+         * @description An error response in the `application/problem+json` format (RFC 9457).
          * @example {
          *       "type": "about:blank",
-         *       "title": "Wrong zone",
-         *       "status": 421,
-         *       "code": "wrong_zone",
-         *       "detail": "this edge may not serve the tenant's zone",
          *       "alternatives": [
          *         "http://127.0.0.1:8081"
-         *       ]
+         *       ],
+         *       "code": "wrong_zone",
+         *       "detail": "this edge may not serve the tenant's zone",
+         *       "status": 421,
+         *       "title": "Wrong zone"
          *     }
          */
         Problem: {
-            /** @description Always `about:blank`: the code says it all. */
-            type: string;
-            /** @description For people; what the code means. */
-            title: string;
-            /** @description As in the status line. */
-            status: number;
-            code: components["schemas"]["ErrorCode"];
-            /** @description For people; this case. */
-            detail: string;
-            /** @description When it may be worth trying again. */
-            retry_after_ms?: number;
-            /** @description With `wrong_zone` and `draining`: URLs of edges to go to. */
+            /** @description URLs of other edges to try. Sent with `wrong_zone` and `draining`. */
             alternatives?: string[];
+            /** @description The machine-readable error code. */
+            code: components["schemas"]["ErrorCode"];
+            /** @description A human-readable description of this occurrence. */
+            detail: string;
+            /** @description Suggested delay before retrying, in milliseconds. */
+            retry_after_ms?: number;
+            /** @description The HTTP status code. */
+            status: number;
+            /** @description A human-readable summary of the error code. */
+            title: string;
+            /** @description Always `about:blank`. Use `code` to identify the error. */
+            type: string;
         };
         /**
+         * @description Request body of `POST /v1/ws/token`.
          * @example {
          *       "device_id": "phone-1"
          *     }
          */
         StreamTokenRequest: {
-            /** @description The device that the stream is for; 1..128 bytes. Without it, the device of the identity token, or one that the edge draws. */
+            /** @description The device that will open the stream, 1 to 128 bytes. Defaults to the device in the identity token, or to one generated by the edge. */
             device_id?: string | null;
         };
         /**
+         * @description Response to `POST /v1/ws/token`.
          * @example {
-         *       "token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl",
          *       "expires_at_ms": 1767225660000,
+         *       "token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl",
          *       "url": "ws://127.0.0.1:8080/v1/stream"
          *     }
          */
         StreamTokenResponse: {
+            /** @description The expiry time, in Unix milliseconds. */
+            expires_at_ms: number;
             /** @description The stream token. */
             token: string;
-            /** @description Milliseconds since 1970. */
-            expires_at_ms: number;
-            /** @description Where to open the stream. */
+            /** @description The URL of the stream. */
             url: string;
         };
         /**
+         * @description Request body of `POST /v1/conversations`.
          * @example {
          *       "kind": "direct",
          *       "user_id": "bob"
          *     }
          */
         OpenConversation: {
-            /** @description Only `direct`. */
+            /** @description Must be `direct`. */
             kind: components["schemas"]["ConversationKind"];
-            /** @description The other, not oneself. */
+            /** @description The other user. Must not be the caller. */
             user_id: string;
         };
         /**
-         * @description `user` is a user's own stream, `people` a tenant's directory; neither ever shows in an inbox.
+         * @description The kind of a conversation.
+         *
+         *     - `group`: A named conversation whose members have roles.
+         *     - `direct`: The conversation between two users. Each pair has at most one.
+         *     - `user`: A user's own stream of joins, leaves and settings. Never appears in an inbox.
+         *     - `people`: A tenant's user directory for one initial letter. Has no members and is hidden from clients.
+         *     - `channel`: A group for many readers who cannot see each other.
+         *     - `registry`: A service's table. Has no members and is hidden from clients.
          * @enum {string}
          */
         ConversationKind: "group" | "direct" | "user" | "people" | "channel" | "registry";
         /**
-         * @description A conversation of any kind, as its members see it.
+         * @description A conversation of any kind, as seen by its members.
          * @example {
-         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "kind": "group",
-         *       "name": "lighthouse keepers",
-         *       "zone": "global",
-         *       "home_region": "us-east",
          *       "acting_region": "us-east",
+         *       "avatar_media_id": null,
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "durability": "multi-region",
          *       "epoch": 3,
          *       "head_seq": 42,
+         *       "home_region": "us-east",
+         *       "join_policy": "invite",
+         *       "kind": "group",
          *       "member_count": 2,
          *       "members": [
          *         {
-         *           "user_id": "alice",
+         *           "joined_seq": 1,
          *           "role": "owner",
-         *           "joined_seq": 1
+         *           "user_id": "alice"
          *         },
          *         {
-         *           "user_id": "bob",
+         *           "joined_seq": 1,
          *           "role": "member",
-         *           "joined_seq": 1
+         *           "user_id": "bob"
          *         }
          *       ],
-         *       "topic": "who lights the lamp",
-         *       "avatar_media_id": null,
-         *       "post_policy": "all",
-         *       "join_policy": "invite",
+         *       "name": "lighthouse keepers",
          *       "pins": [
          *         7
-         *       ]
+         *       ],
+         *       "post_policy": "all",
+         *       "topic": "who lights the lamp",
+         *       "zone": "global"
          *     }
          */
         GroupPayload: {
-            conversation_id: components["schemas"]["ConversationId"];
-            kind: components["schemas"]["ConversationKind"];
-            /** @description Null for a direct conversation. */
-            name: string | null;
-            /** @description The residency zone in which it rests. */
-            zone: string;
-            /** @description Where it lives. */
-            home_region: string;
-            /** @description Where it is served now. */
+            /** @description The region that currently serves the conversation. */
             acting_region: string;
-            durability: components["schemas"]["Durability"];
-            /** @description Of the last change. */
-            epoch: number;
-            /** @description Number of the last message; 0 when there is none. */
-            head_seq: number;
-            /** @description All its members. */
-            member_count: number;
-            /** @description A page of them. */
-            members: components["schemas"]["MemberPayload"][];
-            /** @description Ask with `members_after` for more. Absent on the last page. */
-            members_next?: string;
-            /** @description What it is about; null: nothing is said. */
-            topic: string | null;
-            /** @description Its picture; null: none. */
+            /** @description The media id of the group's avatar, or null if none is set. */
             avatar_media_id: string | null;
-            post_policy: components["schemas"]["PostPolicy"];
+            /** @description The conversation id. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The durability class of its messages. */
+            durability: components["schemas"]["Durability"];
+            /** @description The epoch of the latest change. Never decreases. */
+            epoch: number;
+            /** @description The `seq` of the latest message, or 0 if there is none. */
+            head_seq: number;
+            /** @description The conversation's home region. */
+            home_region: string;
+            /** @description The members who may create invite links. */
             join_policy: components["schemas"]["JoinPolicy"];
-            /** @description Pinned messages, the one pinned last at the end. */
+            /** @description The kind of conversation. */
+            kind: components["schemas"]["ConversationKind"];
+            /** @description The total number of members. */
+            member_count: number;
+            /** @description One page of members. */
+            members: components["schemas"]["MemberPayload"][];
+            /** @description Pass this as `members_after` to get the next page. Absent on the last page. */
+            members_next?: string;
+            /** @description The group name, or null for a direct conversation. */
+            name: string | null;
+            /** @description The `seq` of each pinned message, in the order in which they were pinned. */
             pins: number[];
+            /** @description The members who may post in a group. */
+            post_policy: components["schemas"]["PostPolicy"];
+            /** @description The topic, or null if none is set. */
+            topic: string | null;
+            /** @description The residency zone in which the conversation is stored. */
+            zone: string;
         };
         /**
-         * @description Opaque to clients. Inside it stand kind, zone, durability class, birth region and birth shard.
+         * @description A conversation id. Clients must treat it as opaque.
          * @example cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
          */
         ConversationId: string;
         /**
-         * @description `region`: a quorum inside the home datacenter. `multi-region`: a quorum across the zone's datacenters.
+         * @description The replication that a change reaches before it is acknowledged.
+         *
+         *     - `region`: A quorum within the home datacenter.
+         *     - `multi-region`: A quorum across the zone's datacenters.
          * @enum {string}
          */
         Durability: "region" | "multi-region";
         /**
-         * @example {
-         *       "user_id": "alice",
-         *       "role": "owner",
-         *       "joined_seq": 1
-         *     }
-         */
-        MemberPayload: {
-            user_id: string;
-            role: components["schemas"]["Role"];
-            /** @description The first seq that counts as unread for this member. */
-            joined_seq: number;
-        };
-        /** @enum {string} */
-        Role: "member" | "admin" | "owner";
-        /**
-         * @description Who posts. `all`: every member. `admins`: admins and owners.
-         * @enum {string}
-         */
-        PostPolicy: "all" | "admins";
-        /**
-         * @description Who makes invite links. `invite`: admins and owners. `link`: every member.
+         * @description The members who may create invite links.
+         *
+         *     - `invite`: Admins and owners only.
+         *     - `link`: All members.
          * @enum {string}
          */
         JoinPolicy: "invite" | "link";
         /**
+         * @description A member of a conversation.
          * @example {
-         *       "name": "lighthouse keepers",
+         *       "joined_seq": 1,
+         *       "role": "owner",
+         *       "user_id": "alice"
+         *     }
+         */
+        MemberPayload: {
+            /** @description The first `seq` that can count as unread for the member. */
+            joined_seq: number;
+            /** @description The member's role. */
+            role: components["schemas"]["Role"];
+            /** @description The user id. */
+            user_id: string;
+        };
+        /**
+         * @description A member's role in a conversation.
+         *
+         *     - `member`: Can read and post.
+         *     - `admin`: Can also add and remove members.
+         *     - `owner`: Can also assign roles.
+         * @enum {string}
+         */
+        Role: "member" | "admin" | "owner";
+        /**
+         * @description The members who may post in a group.
+         *
+         *     - `all`: All members.
+         *     - `admins`: Admins and owners only.
+         * @enum {string}
+         */
+        PostPolicy: "all" | "admins";
+        /**
+         * @description Request body of `POST /v1/groups`.
+         * @example {
+         *       "durability": "multi-region",
+         *       "home_region": "us-east",
+         *       "kind": "group",
          *       "members": [
          *         "bob",
          *         "carol"
          *       ],
-         *       "kind": "group",
-         *       "home_region": "us-east",
-         *       "durability": "multi-region"
+         *       "name": "lighthouse keepers"
          *     }
          */
         CreateGroup: {
-            /** @description 1..256 bytes. */
-            name: string;
-            /** @description Users besides the caller. May be empty. */
-            members?: string[];
+            /** @description Defaults to the tenant's durability class. */
+            durability?: components["schemas"]["Durability"] | null;
+            /** @description Name of the home region. Defaults to the nearest region in the tenant's zone. */
+            home_region?: string | null;
             /**
-             * @description A group (also when absent) has up to 10,000 members. A channel has up to 1,000,000, who do not see each other.
+             * @description Defaults to `group`, which has up to 10,000 members. A `channel` has up to 1,000,000 members, who cannot see each other.
              * @enum {unknown}
              */
             kind?: "group" | "channel" | null;
-            /** @description By name. When absent */
-            home_region?: string | null;
-            /** @description When absent, the tenant's class. */
-            durability?: components["schemas"]["Durability"] | null;
+            /** @description Initial members in addition to the caller. */
+            members?: string[];
+            /** @description The group name, 1 to 256 bytes. */
+            name: string;
         };
         /**
-         * @description What is left out stays.
+         * @description Request body of `PATCH /v1/groups/{id}`. Omitted fields are left unchanged.
          * @example {
-         *       "topic": "who lights the lamp",
-         *       "post_policy": "admins"
+         *       "post_policy": "admins",
+         *       "topic": "who lights the lamp"
          *     }
          */
         ChangeSettings: {
-            name?: string | null;
-            /** @description What it is about; empty: nothing is said. */
-            topic?: string | null;
-            /** @description Its picture; empty: none. */
+            /** @description The media id of the avatar. An empty string clears it. */
             avatar_media_id?: string | null;
-            post_policy?: components["schemas"]["PostPolicy"] | null;
+            /** @description The members who may create invite links. */
             join_policy?: components["schemas"]["JoinPolicy"] | null;
+            /** @description The group name, 1 to 256 bytes. */
+            name?: string | null;
+            /** @description The members who may post in a group. */
+            post_policy?: components["schemas"]["PostPolicy"] | null;
+            /** @description The topic, up to 1024 bytes. An empty string clears it. */
+            topic?: string | null;
         };
         /**
+         * @description Request body of `POST /v1/groups/{id}/invites`.
          * @example {
          *       "max_uses": 5,
          *       "ttl_s": 86400
          *     }
          */
         CreateInvite: {
-            /** @description So many users may join by it; when absent, any number. */
+            /** @description Maximum number of users who may join with the invite. Unlimited by default. */
             max_uses?: number | null;
-            /** @description It lasts so long; when absent, a week. */
+            /** @description Lifetime in seconds, at most one year. Defaults to one week. */
             ttl_s?: number | null;
         };
         /**
+         * @description A newly created invite link.
          * @example {
          *       "code": "inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "url": "http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "expires_at_ms": 1767312000000
+         *       "expires_at_ms": 1767312000000,
+         *       "url": "http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6"
          *     }
          */
         InviteResponse: {
-            /** @description A secret: it is shown once. */
+            /** @description The secret code for `POST /v1/invites/{code}`. It is returned only once and is not stored. */
             code: string;
-            /** @description Where to post it. */
-            url: string;
+            /** @description The expiry time, in Unix milliseconds. */
             expires_at_ms: number;
+            /** @description The URL to POST to in order to join. */
+            url: string;
         };
         /**
+         * @description A page of messages.
          * @example {
-         *       "messages": [],
+         *       "has_more": false,
          *       "head_seq": 0,
-         *       "ver": 1,
-         *       "has_more": false
+         *       "messages": [],
+         *       "ver": 1
          *     }
          */
         HistoryResponse: {
-            /** @description Oldest first. */
-            messages: components["schemas"]["MessagePayload"][];
-            /** @description Number of the conversation's last message. */
-            head_seq: number;
-            /** @description Number of the conversation's last change: the page shows the messages as of then. */
-            ver: number;
-            /** @description There is more in the direction of the page. */
+            /** @description Whether more messages exist in the paging direction. */
             has_more: boolean;
+            /** @description The `seq` of the latest message, or 0 if there is none. */
+            head_seq: number;
+            /** @description The messages, oldest first. */
+            messages: components["schemas"]["MessagePayload"][];
+            /** @description The `ver` of the latest change. The page shows the messages as of this version. */
+            ver: number;
         };
         /**
+         * @description A message: the payload of `message.new` and an element of history pages.
          * @example {
-         *       "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa",
-         *       "seq": 42,
-         *       "ver": 45,
-         *       "epoch": 3,
-         *       "sender": "alice",
-         *       "device_id": "phone-1",
-         *       "ts_ms": 1767225600123,
          *       "body": "The lamp is lit.",
+         *       "device_id": "phone-1",
+         *       "epoch": 3,
          *       "mentions": [
          *         "bob"
-         *       ]
+         *       ],
+         *       "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa",
+         *       "sender": "alice",
+         *       "seq": 42,
+         *       "ts_ms": 1767225600123,
+         *       "ver": 45
          *     }
          */
         MessagePayload: {
-            /** @description The same for every retry. */
-            message_id: string;
-            /** @description Number of the message in its conversation */
-            seq: number;
-            /** @description Number of the change in its conversation, dense from 1. Changes of members count too. */
-            ver: number;
-            /** @description The term in which it was committed. Never falls within a conversation. */
-            epoch: number;
-            /** @description The user. */
-            sender: string;
-            /** @description The sender is a bot or an incoming webhook. No user can forge it. */
-            bot?: boolean;
-            /** @description The name under which a hook posted it. */
-            username?: string;
-            /** @description From which device; empty when the sender's token named none. */
-            device_id: string;
-            /** @description When it was ordered, milliseconds since 1970. */
-            ts_ms: number;
-            /** @description The text; empty when there is a body_kind. */
-            body: string;
-            /** @description Why there is no text: sealed, opaque or unknown. */
-            body_kind?: string;
-            /** @description The sender's own name for it. */
-            client_msg_id?: string;
-            /** @description The seq that it replies to. */
-            reply_to?: number;
-            /** @description The seq that started its thread. */
-            thread?: number;
-            /** @description Users who are meant. */
-            mentions?: string[];
-            /** @description The sender's own JSON, byte for byte. */
-            meta?: unknown;
-            /** @description Its files. */
+            /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
-            /** @description Appended again, with a new seq, after the loss and return of a region. */
-            recovered?: boolean;
-            /** @description When it was last edited, milliseconds since 1970. */
-            edited_ts_ms?: number;
-            /** @description It was deleted: it has no content any more. */
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            body: string;
+            /** @description Present if the text is unavailable: `sealed`, `opaque` or `unknown`. */
+            body_kind?: string;
+            /** @description True if the sender is a bot or an incoming webhook. Users cannot set this. */
+            bot?: boolean;
+            /** @description The sender's idempotency key. Older edges include it only in history. */
+            client_msg_id?: string;
+            /** @description True if the message was deleted. It then has no content. */
             deleted?: boolean;
-            /** @description Who deleted it. */
+            /** @description The user who deleted the message. */
             deleted_by?: string;
-            /** @description In history only. */
+            /** @description The sending device. Empty if the sender's token had no device. */
+            device_id: string;
+            /** @description When the message was last edited, in Unix milliseconds. */
+            edited_ts_ms?: number;
+            /** @description The epoch in which the change was committed. Never decreases within a conversation. */
+            epoch: number;
+            /** @description Ids of the mentioned users. */
+            mentions?: string[];
+            /** @description The message id. It is the same for every retry. */
+            message_id: string;
+            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            meta?: unknown;
+            /** @description The reactions to the message. Only in history pages. */
             reactions?: components["schemas"]["ReactionEntry"][];
-            /** @description Replies in the thread that it started. In history only. */
-            thread_replies?: number;
-            /** @description The last of them. In history only. */
+            /** @description True if the message was appended again, with a new `seq`, after a lost region returned. */
+            recovered?: boolean;
+            /** @description The `seq` of the message that this one replies to. */
+            reply_to?: number;
+            /** @description The user who sent the message. */
+            sender: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description The `seq` of the thread's root message. */
+            thread?: number;
+            /** @description The `seq` of the latest reply in the thread. Only in history pages. */
             thread_last_seq?: number;
+            /** @description Number of replies in the message's thread. Only in history pages. */
+            thread_replies?: number;
+            /** @description When the change was ordered, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description The display name under which a webhook posted the message. */
+            username?: string;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
-         * @description In a send only `media_id` counts. A delivered message has name, type and size too, and never a URL.
+         * @description A file attached to a message. A send needs only `media_id`. A delivered message also has the name, type and size, but never a URL.
          * @example {
+         *       "bytes": 48213,
+         *       "content_type": "image/jpeg",
+         *       "height": 600,
          *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
          *       "name": "lamp.jpg",
-         *       "content_type": "image/jpeg",
-         *       "bytes": 48213,
-         *       "width": 800,
-         *       "height": 600
+         *       "width": 800
          *     }
          */
         AttachmentPayload: {
-            media_id: string;
-            /** @description As its uploader gave it. */
-            name?: string;
-            /** @description Detected from the content. */
-            content_type?: string;
-            /** @description The size of the download. */
+            /** @description The download size in bytes. */
             bytes?: number;
-            /** @description Of an image, pixels. */
-            width?: number;
-            /** @description Of an image, pixels. */
+            /** @description The media type, detected from the content. */
+            content_type?: string;
+            /** @description Image height in pixels. */
             height?: number;
+            /** @description The file's id. `GET /v1/media/{id}` returns its URL. */
+            media_id: string;
+            /** @description The file name given by the uploader. */
+            name?: string;
+            /** @description Image width in pixels. */
+            width?: number;
         };
         /**
+         * @description The aggregate of one kind of reaction to a message.
          * @example {
-         *       "emoji": "👍",
          *       "count": 2,
+         *       "emoji": "👍",
          *       "me": true
          *     }
          */
         ReactionEntry: {
-            emoji: string;
-            /** @description Users who react so. */
+            /** @description Number of users with this reaction. */
             count: number;
-            /** @description The caller is one of them. */
+            /** @description The reaction. */
+            emoji: string;
+            /** @description Whether the caller is one of them. */
             me: boolean;
         };
         /**
+         * @description Response to `GET /v1/conversations/{id}/changes`.
          * @example {
          *       "changes": [],
-         *       "ver": 5,
-         *       "has_more": false
+         *       "has_more": false,
+         *       "ver": 5
          *     }
          */
         ChangesResponse: {
-            /** @description Frames, as a stream has them (`asyncapi.yaml`). */
+            /** @description The changes as stream frames (see `asyncapi.yaml`), in `ver` order. */
             changes: unknown[];
-            /** @description Number of the last change that is covered: go on after it. */
-            ver: number;
-            /** @description There are more. */
+            /** @description Whether more changes follow. */
             has_more: boolean;
+            /** @description The last `ver` covered by this page. Pass it as `after_ver` to continue. */
+            ver: number;
         };
         /**
+         * @description Request body of `POST /v1/groups/{id}/members`.
          * @example {
          *       "add": [
          *         "dave"
@@ -1582,107 +1628,116 @@ export interface components {
          *     }
          */
         ChangeMembers: {
-            /** @description Come in as members. */
+            /** @description Users to add as members. */
             add?: string[];
-            /** @description Go out. */
+            /** @description Users to remove. */
             remove?: string[];
-            /** @description Users who get this role. */
+            /** @description Roles to assign, by user id. */
             roles?: {
                 [key: string]: components["schemas"]["Role"];
             };
         };
         /**
+         * @description Response to `GET /v1/conversations/{id}/receipts`.
          * @example {
          *       "members": [],
          *       "read_count": 0
          *     }
          */
         ReceiptsResponse: {
+            /** @description The members, ordered by user id. Contains only the caller if the conversation has more than 200 members. */
             members: components["schemas"]["ReceiptsEntry"][];
-            /** @description Members who have read the message that was asked about with `seq`. */
+            /** @description Number of members who have read the requested `seq`. */
             read_count?: number;
         };
         /**
+         * @description The read and delivery positions of one member.
          * @example {
-         *       "user_id": "bob",
-         *       "read_seq": 40,
          *       "delivered_seq": 41,
          *       "devices": [
          *         {
-         *           "device_id": "phone-1",
-         *           "delivered_seq": 41
+         *           "delivered_seq": 41,
+         *           "device_id": "phone-1"
          *         }
-         *       ]
+         *       ],
+         *       "read_seq": 40,
+         *       "user_id": "bob"
          *     }
          */
         ReceiptsEntry: {
-            user_id: string;
-            /** @description All up to it is read; own messages count. Absent where the caller is not shown it. */
-            read_seq?: number;
-            /** @description All up to it has reached one of their devices. */
+            /** @description The highest `seq` delivered to any of the member's devices. */
             delivered_seq: number;
-            /** @description Those with a name of their own. */
+            /** @description The delivery position of each device that has an id. */
             devices: components["schemas"]["DeviceReceipt"][];
+            /** @description The highest `seq` that the member has read, counting their own messages. Absent if hidden from the caller. */
+            read_seq?: number;
+            /** @description The user id. */
+            user_id: string;
         };
         /**
+         * @description The delivery position of one device.
          * @example {
-         *       "device_id": "phone-1",
-         *       "delivered_seq": 41
+         *       "delivered_seq": 41,
+         *       "device_id": "phone-1"
          *     }
          */
         DeviceReceipt: {
-            device_id: string;
-            /** @description All up to it has reached the device. */
+            /** @description The highest `seq` delivered to the device. */
             delivered_seq: number;
+            /** @description The device id. */
+            device_id: string;
         };
         /**
+         * @description Request body of `PATCH /v1/conversations/{id}/messages/{seq}`.
          * @example {
-         *       "client_msg_id": "b-4",
-         *       "body": "Ship passed the cape at dawn."
+         *       "body": "Ship passed the cape at dawn.",
+         *       "client_msg_id": "b-4"
          *     }
          */
         EditMessage: {
-            /** @description The caller's own name for the edit. */
-            client_msg_id: string;
-            /** @description What it says from now on: 1..16384 bytes of UTF-8. */
+            /** @description The new text, 1 to 16384 bytes of UTF-8. */
             body: string;
-            /** @description Users who are meant from now on. */
+            /** @description The caller's idempotency key for the edit. */
+            client_msg_id: string;
+            /** @description The new list of mentioned users. */
             mentions?: string[];
-            /** @description Any JSON of the sender's own, up to 4096 bytes. */
+            /** @description The new `meta`: arbitrary JSON of up to 4096 bytes. */
             meta?: unknown;
         };
         /**
+         * @description Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction.
          * @example {
+         *       "duplicate": false,
+         *       "durability": "multi-region",
+         *       "epoch": 3,
          *       "message_id": "msg_4nqhvh6bgzr6kzv2e5nqc6x3aa",
          *       "seq": 42,
-         *       "ver": 45,
-         *       "epoch": 3,
          *       "ts_ms": 1767225600123,
-         *       "durability": "multi-region",
-         *       "duplicate": false
+         *       "ver": 45
          *     }
          */
         AckPayload: {
-            /** @description Of a new message, the same for every retry. */
-            message_id?: string;
-            /** @description Number of the message in its conversation */
-            seq: number;
-            /** @description Number of the change in its conversation, dense from 1. Absent where an older node decided it. */
-            ver?: number;
-            /** @description The term in which it was committed. Never falls within a conversation. */
-            epoch: number;
-            /** @description When it was ordered, milliseconds since 1970. */
-            ts_ms: number;
-            /** @description How far the message is durable now. */
-            durability: components["schemas"]["Durability"];
-            /** @description An earlier send with this client_msg_id counted. */
+            /** @description True if an earlier request with this `client_msg_id` was already committed. */
             duplicate: boolean;
+            /** @description The durability that the change has reached. */
+            durability: components["schemas"]["Durability"];
+            /** @description The epoch in which the change was committed. Never decreases within a conversation. */
+            epoch: number;
+            /** @description The id of a newly sent message. It is the same for every retry. */
+            message_id?: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description When the change was ordered, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description The `ver` of the change. Absent if an older node committed it. */
+            ver?: number;
         };
         /**
+         * @description Request body of `POST /v1/messages`.
          * @example {
-         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "client_msg_id": "a-1",
          *       "body": "The lamp is lit.",
+         *       "client_msg_id": "a-1",
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "mentions": [
          *         "bob"
          *       ],
@@ -1692,231 +1747,272 @@ export interface components {
          *     }
          */
         PostMessage: {
-            /** @description Where. */
-            conversation_id: string;
-            /** @description The sender's own name for the message. Remembered 30 days. */
-            client_msg_id: string;
-            /** @description Up to 16384 bytes of UTF-8. Empty only with attachments. */
-            body: string;
-            /** @description The seq that it replies to. */
-            reply_to?: number | null;
-            /** @description The seq that started its thread. */
-            thread?: number | null;
-            /** @description Users who are meant. */
-            mentions?: string[];
-            /** @description Any JSON of the sender's own, up to 4096 bytes. */
-            meta?: unknown;
-            /** @description Ready files that the sender may read. */
+            /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            body: string;
+            /** @description The sender's idempotency key for the message, remembered for 30 days. */
+            client_msg_id: string;
+            /** @description The conversation id. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description Ids of the mentioned users. */
+            mentions?: string[];
+            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            meta?: unknown;
+            /** @description The `seq` of the message that this one replies to. */
+            reply_to?: number | null;
+            /** @description The `seq` of the thread's root message. */
+            thread?: number | null;
         };
         /**
+         * @description Response to `GET /v1/inbox`.
          * @example {
          *       "conversations": [],
          *       "next": null
          *     }
          */
         InboxResponse: {
+            /** @description One page of the user's conversations. */
             conversations: components["schemas"]["InboxEntry"][];
-            /** @description The `cursor` of the next page; null on the last. */
+            /** @description The `cursor` for the next page, or null on the last page. */
             next: string | null;
         };
         /**
+         * @description A conversation in a user's inbox.
          * @example {
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "kind": "group",
-         *       "name": "lighthouse keepers",
          *       "head_seq": 42,
-         *       "read_seq": 40,
-         *       "unread": 2,
-         *       "last_ts_ms": 1767225600123,
-         *       "mentions": 1,
+         *       "kind": "group",
          *       "last": {
-         *         "seq": 42,
-         *         "sender": "bob",
          *         "preview": "Fog from the west, @alice",
+         *         "sender": "bob",
+         *         "seq": 42,
          *         "ts_ms": 1767225600123
          *       },
+         *       "last_ts_ms": 1767225600123,
+         *       "mentions": 1,
+         *       "name": "lighthouse keepers",
+         *       "read_seq": 40,
          *       "settings": {
+         *         "archived": false,
          *         "muted_until_ms": null,
          *         "notify": "all",
-         *         "archived": false,
          *         "pinned": true
-         *       }
+         *       },
+         *       "unread": 2
          *     }
          */
         InboxEntry: {
+            /** @description The conversation id. */
             conversation_id: components["schemas"]["ConversationId"];
-            kind: components["schemas"]["ConversationKind"];
-            /** @description Null for a direct conversation. */
-            name: string | null;
-            /** @description Number of its last message. */
-            head_seq: number;
-            /** @description Everything up to it is read. */
-            read_seq: number;
-            /** @description `head_seq` less what is read or was there before the user joined. */
-            unread: number;
-            /** @description When it was last active, milliseconds since 1970: its last message was ordered or, if that was later, the user joined. */
-            last_ts_ms: number;
-            /** @description Unread messages that mention the user, at most 50. */
-            mentions: number;
-            last?: components["schemas"]["LastEntry"];
-            /** @description The other user of a direct conversation. */
+            /** @description The other user in a direct conversation. */
             counterpart?: string;
+            /** @description The `seq` of the latest message, or 0 if there is none. */
+            head_seq: number;
+            /** @description The kind of conversation. */
+            kind: components["schemas"]["ConversationKind"];
+            /** @description The latest message. Absent if the conversation has no messages. */
+            last?: components["schemas"]["LastEntry"];
+            /** @description Time of the last activity in Unix milliseconds: the latest message, or when the user joined if that is later. */
+            last_ts_ms: number;
+            /** @description Number of unread messages that mention the user, capped at 50. */
+            mentions: number;
+            /** @description The name of the group, if the conversation is one. */
+            name: string | null;
+            /** @description The highest `seq` that the user has read. */
+            read_seq: number;
+            /** @description The user's settings for the conversation. */
             settings: components["schemas"]["ConversationSettingsPayload"];
+            /** @description Number of unread messages: `head_seq - max(read_seq, joined_seq - 1)`. */
+            unread: number;
         };
         /**
-         * @description A conversation's last message. Absent when nothing was ever sent.
+         * @description A preview of a conversation's latest message.
          * @example {
-         *       "seq": 42,
-         *       "sender": "bob",
          *       "preview": "Fog from the west, @alice",
+         *       "sender": "bob",
+         *       "seq": 42,
          *       "ts_ms": 1767225600123
          *     }
          */
         LastEntry: {
-            /** @description Its number. */
-            seq: number;
-            /** @description Who sent it. */
-            sender: string;
-            /** @description Its first 120 characters; empty when it is deleted, or no text that a server can read. */
+            /** @description The first 120 characters. Empty if the message was deleted or the server cannot read it. */
             preview: string;
-            /** @description When it was ordered, milliseconds since 1970. */
+            /** @description The user who sent the message. */
+            sender: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description When the message was ordered, in Unix milliseconds. */
             ts_ms: number;
         };
         /**
-         * @description What a user wants of a conversation; it concerns nobody else.
+         * @description A user's private settings for one conversation. Also the payload of `conversation.settings`.
          * @example {
+         *       "archived": false,
          *       "muted_until_ms": 1767312000000,
          *       "notify": "mentions",
-         *       "archived": false,
          *       "pinned": true
          *     }
          */
         ConversationSettingsPayload: {
-            /** @description No notifications before, milliseconds since 1970; null: not muted. */
-            muted_until_ms: number | null;
-            notify: components["schemas"]["Notify"];
-            /** @description Put away. */
+            /** @description Whether the conversation is archived. */
             archived: boolean;
-            /** @description It stands before all that are not. */
+            /** @description Notifications are muted until this time, in Unix milliseconds. Null if not muted. */
+            muted_until_ms: number | null;
+            /** @description The messages that trigger a notification. */
+            notify: components["schemas"]["Notify"];
+            /** @description Whether the conversation is listed before unpinned ones. */
             pinned: boolean;
         };
-        /** @enum {string} */
+        /**
+         * @description The messages that trigger a notification.
+         *
+         *     - `all`: Every message.
+         *     - `mentions`: Only messages that mention the user.
+         *     - `none`: No messages.
+         * @enum {string}
+         */
         Notify: "all" | "mentions" | "none";
         /**
+         * @description Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
          * @example {
          *       "pinned": true
          *     }
          */
         PatchConversationSettings: {
-            /** @description Null or 0: not muted. */
-            muted_until_ms?: number | null;
-            notify?: components["schemas"]["Notify"] | null;
+            /** @description Whether the conversation is archived. */
             archived?: boolean | null;
+            /** @description Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes. */
+            muted_until_ms?: number | null;
+            /** @description The messages that trigger a notification. */
+            notify?: components["schemas"]["Notify"] | null;
+            /** @description Whether the conversation is listed before unpinned ones. */
             pinned?: boolean | null;
         };
         /**
+         * @description The caller's own profile and private settings. Also the payload of `user.updated`.
          * @example {
-         *       "user_id": "alice",
-         *       "display_name": "Alice Moreau",
          *       "avatar_media_id": null,
-         *       "status_text": "On watch",
+         *       "display_name": "Alice Moreau",
          *       "settings": {
+         *         "push_preview": "sender",
          *         "read_receipts": true,
-         *         "show_last_seen": false,
-         *         "push_preview": "sender"
-         *       }
+         *         "show_last_seen": false
+         *       },
+         *       "status_text": "On watch",
+         *       "user_id": "alice"
          *     }
          */
         MePayload: {
-            /** @description Who. */
-            user_id: string;
-            /** @description What they want to be called; null: they have not said. */
-            display_name: string | null;
-            /** @description Their picture. */
+            /** @description The media id of the user's avatar. */
             avatar_media_id: string | null;
-            /** @description A line of their own. */
-            status_text: string | null;
-            /** @description It is a bot or an incoming webhook. */
+            /** @description True if the user is a bot or an incoming webhook. */
             bot?: boolean;
+            /** @description The display name, or null if none is set. */
+            display_name: string | null;
+            /** @description The user's privacy and notification settings. */
             settings: components["schemas"]["UserSettingsPayload"];
+            /** @description The user's status text. */
+            status_text: string | null;
+            /** @description The user id. */
+            user_id: string;
         };
         /**
+         * @description The user's privacy and notification settings.
          * @example {
+         *       "push_preview": "sender",
          *       "read_receipts": true,
-         *       "show_last_seen": false,
-         *       "push_preview": "sender"
+         *       "show_last_seen": false
          *     }
          */
         UserSettingsPayload: {
-            /** @description Others see what they have read, and they see what others have read. */
-            read_receipts: boolean;
-            /** @description Others see when they were last there. */
-            show_last_seen: boolean;
+            /** @description The amount of detail shown in push notifications. */
             push_preview: components["schemas"]["PushPreview"];
+            /** @description Whether the user sends and receives read receipts. */
+            read_receipts: boolean;
+            /** @description Whether other users can see when the user was last online. */
+            show_last_seen: boolean;
         };
-        /** @enum {string} */
+        /**
+         * @description The amount of detail shown in push notifications.
+         *
+         *     - `none`: Only the fact that a message arrived.
+         *     - `sender`: The sender.
+         *     - `full`: The sender and the text.
+         * @enum {string}
+         */
         PushPreview: "none" | "sender" | "full";
         /**
+         * @description Request body of `PATCH /v1/users/me`. Omitted fields are left unchanged. Null or an empty string clears a text field.
          * @example {
          *       "display_name": "Alice Moreau",
          *       "status_text": null
          *     }
          */
         PatchMe: {
-            /** @description At most 128 bytes; no control characters and none that turn the direction of text. */
-            display_name?: string | null;
+            /** @description The media id of the avatar. */
             avatar_media_id?: string | null;
-            /** @description At most 512 bytes. */
-            status_text?: string | null;
+            /** @description The display name: at most 128 bytes, without control or bidirectional formatting characters. */
+            display_name?: string | null;
+            /** @description The settings to change. */
             settings?: components["schemas"]["PatchUserSettings"] | null;
+            /** @description The status text, at most 512 bytes. */
+            status_text?: string | null;
         };
         /**
+         * @description Changes to a user's settings. Omitted fields are left unchanged.
          * @example {
          *       "show_last_seen": false
          *     }
          */
         PatchUserSettings: {
-            read_receipts?: boolean | null;
-            show_last_seen?: boolean | null;
+            /** @description The amount of detail shown in push notifications. */
             push_preview?: components["schemas"]["PushPreview"] | null;
+            /** @description Whether the user sends and receives read receipts. */
+            read_receipts?: boolean | null;
+            /** @description Whether other users can see when the user was last online. */
+            show_last_seen?: boolean | null;
         };
         /**
+         * @description A user's profile, visible to everyone in the tenant.
          * @example {
-         *       "user_id": "alice",
-         *       "display_name": "Alice Moreau",
          *       "avatar_media_id": null,
-         *       "status_text": "On watch"
+         *       "display_name": "Alice Moreau",
+         *       "status_text": "On watch",
+         *       "user_id": "alice"
          *     }
          */
         UserPayload: {
-            /** @description Who. */
-            user_id: string;
-            /** @description What they want to be called; null: they have not said. */
-            display_name: string | null;
-            /** @description Their picture. */
+            /** @description The media id of the user's avatar. */
             avatar_media_id: string | null;
-            /** @description A line of their own. */
-            status_text: string | null;
-            /** @description It is a bot or an incoming webhook. */
+            /** @description True if the user is a bot or an incoming webhook. */
             bot?: boolean;
+            /** @description The display name, or null if none is set. */
+            display_name: string | null;
+            /** @description The user's status text. */
+            status_text: string | null;
+            /** @description The user id. */
+            user_id: string;
         };
         /**
+         * @description Response to `GET /v1/users`.
          * @example {
          *       "users": [
          *         {
-         *           "user_id": "alice",
-         *           "display_name": "Alice Moreau",
          *           "avatar_media_id": null,
-         *           "status_text": "On watch"
+         *           "display_name": "Alice Moreau",
+         *           "status_text": "On watch",
+         *           "user_id": "alice"
          *         }
          *       ]
          *     }
          */
         UsersResponse: {
+            /** @description The users that were found. */
             users: components["schemas"]["UserPayload"][];
         };
         /**
+         * @description Response to `GET /v1/blocks`.
          * @example {
          *       "user_ids": [
          *         "mallory"
@@ -1924,79 +2020,81 @@ export interface components {
          *     }
          */
         BlocksResponse: {
-            /** @description In the order of ids. */
+            /** @description The blocked users, ordered by id. */
             user_ids: string[];
         };
         /**
+         * @description Response to `GET /v1/poll`.
          * @example {
-         *       "events": [],
-         *       "cursor": "gq3kZ7i4G6m2B5d7"
+         *       "cursor": "gq3kZ7i4G6m2B5d7",
+         *       "events": []
          *     }
          */
         PollResponse: {
-            events: unknown[];
-            /** @description The `cursor` of the next request, at any edge. */
+            /** @description The `cursor` for the next request, valid at any edge. */
             cursor: string;
+            /** @description The events as stream frames, in order. */
+            events: unknown[];
         };
         /**
+         * @description The rate and size limits that apply to the caller. A burst is the number of requests allowed at once after an idle period.
          * @example {
-         *       "sends_per_second": 20,
-         *       "sends_burst": 60,
-         *       "conversations_per_minute": 5,
-         *       "conversations_burst": 50,
-         *       "members_added_per_hour": 10000,
-         *       "requests_per_minute": 600,
-         *       "frames_per_second": 50,
-         *       "sessions_per_device_type": 10,
-         *       "conversations_per_user": 10000,
-         *       "group_members": 10000,
-         *       "members_per_change": 1000,
-         *       "frame_bytes": 65536,
          *       "body_bytes": 16384,
-         *       "http_body_bytes": 262144
+         *       "conversations_burst": 50,
+         *       "conversations_per_minute": 5,
+         *       "conversations_per_user": 10000,
+         *       "frame_bytes": 65536,
+         *       "frames_per_second": 50,
+         *       "group_members": 10000,
+         *       "http_body_bytes": 262144,
+         *       "members_added_per_hour": 10000,
+         *       "members_per_change": 1000,
+         *       "requests_per_minute": 600,
+         *       "sends_burst": 60,
+         *       "sends_per_second": 20,
+         *       "sessions_per_device_type": 10
          *     }
          */
         LimitsResponse: {
-            /** @description Messages a second. */
-            sends_per_second: number;
-            /** @description Messages at once. */
-            sends_burst: number;
-            /** @description New conversations a minute. */
-            conversations_per_minute: number;
-            /** @description New conversations at once. */
-            conversations_burst: number;
-            /** @description Users added to conversations, an hour. */
-            members_added_per_hour: number;
-            /** @description HTTP requests a minute. */
-            requests_per_minute: number;
-            /** @description Frames other than messages a second. */
-            frames_per_second: number;
-            /** @description Sessions from devices of one type. */
-            sessions_per_device_type: number;
-            /** @description Conversations that the user may be in when they open another. */
-            conversations_per_user: number;
-            /** @description Members of a group. */
-            group_members: number;
-            /** @description Users named by one change of members. */
-            members_per_change: number;
-            /** @description Largest text frame from a client. */
-            frame_bytes: number;
-            /** @description Largest body of a message. */
+            /** @description Maximum size of a message body, in bytes. */
             body_bytes: number;
-            /** @description Largest request body. */
+            /** @description Burst size for new conversations. */
+            conversations_burst: number;
+            /** @description New conversations per minute. */
+            conversations_per_minute: number;
+            /** @description Number of conversations at which a user can no longer open another. */
+            conversations_per_user: number;
+            /** @description Maximum size of a client text frame, in bytes. */
+            frame_bytes: number;
+            /** @description Frames other than messages per second. */
+            frames_per_second: number;
+            /** @description Maximum number of members in a group. */
+            group_members: number;
+            /** @description Maximum size of an HTTP request body, in bytes. */
             http_body_bytes: number;
+            /** @description Users added to conversations per hour. */
+            members_added_per_hour: number;
+            /** @description Maximum number of users in one membership change. */
+            members_per_change: number;
+            /** @description HTTP requests per minute. */
+            requests_per_minute: number;
+            /** @description Burst size for messages. */
+            sends_burst: number;
+            /** @description Messages per second. */
+            sends_per_second: number;
+            /** @description Maximum concurrent sessions per device type. */
+            sessions_per_device_type: number;
         };
         /**
+         * @description Response to `GET /v1/config`: the information that a client needs before it has a token.
          * @example {
-         *       "region": "eu-west",
+         *       "dev_login": false,
          *       "edges": [
          *         {
          *           "region": "eu-west",
          *           "url": "https://eu.chat.example"
          *         }
          *       ],
-         *       "dev_login": false,
-         *       "issuers": [],
          *       "features": [
          *         "edits",
          *         "reactions",
@@ -2010,79 +2108,90 @@ export interface components {
          *         "presence",
          *         "resume",
          *         "channels"
-         *       ]
+         *       ],
+         *       "issuers": [],
+         *       "region": "eu-west"
          *     }
          */
         ConfigResponse: {
-            /** @description The region of the edge that answers. */
-            region: string;
-            edges: components["schemas"]["EdgeEntry"][];
-            /** @description Whether `POST /v1/dev/token` gives tokens. */
+            /** @description Whether `POST /v1/dev/token` is available. True only in a local mesh. */
             dev_login: boolean;
-            /** @description Where users sign in. */
-            issuers: components["schemas"]["IssuerEntry"][];
-            /** @description What the mesh can do now beside messages. */
+            /** @description The edges that currently accept clients. An edge that cannot serve a tenant responds with `wrong_zone`. */
+            edges: components["schemas"]["EdgeEntry"][];
+            /** @description The optional features that the mesh currently supports, such as `receipts`. */
             features: string[];
+            /** @description The identity providers at which users can sign in. */
+            issuers: components["schemas"]["IssuerEntry"][];
+            /** @description The region of the responding edge. */
+            region: string;
         };
         /**
+         * @description An edge that accepts clients.
          * @example {
          *       "region": "eu-west",
          *       "url": "https://eu.chat.example"
          *     }
          */
         EdgeEntry: {
+            /** @description The name of the edge's region. */
             region: string;
-            /** @description Without a slash at the end. */
+            /** @description The base URL without a trailing slash, such as `https://edge.example.org`. */
             url: string;
         };
         /**
+         * @description An identity provider that supports the authorization code flow with PKCE.
          * @example {
-         *       "name": "acme",
-         *       "issuer": "https://id.acme.example",
          *       "client_id": "hearth-web",
+         *       "issuer": "https://id.acme.example",
+         *       "name": "acme",
+         *       "resource": "https://chat.example",
          *       "scopes": [
          *         "openid"
-         *       ],
-         *       "resource": "https://chat.example"
+         *       ]
          *     }
          */
         IssuerEntry: {
-            /** @description Of its tenant. */
-            name: string;
-            /** @description The `iss` of its tokens. */
-            issuer: string;
-            /** @description A client without a secret. */
+            /** @description The id of a public OAuth client. */
             client_id: string;
-            scopes: string[];
-            /** @description The resource indicator (RFC 8707). */
+            /** @description The `iss` claim of its tokens. */
+            issuer: string;
+            /** @description The name of the provider's tenant. */
+            name: string;
+            /** @description The resource indicator (RFC 8707), or null if none should be sent. */
             resource: string | null;
+            /** @description The scopes to request. */
+            scopes: string[];
         };
         /**
+         * @description Request body of `POST /v1/dev/token`.
          * @example {
-         *       "user": "alice",
-         *       "tenant": "demo"
+         *       "tenant": "demo",
+         *       "user": "alice"
          *     }
          */
         DevTokenRequest: {
-            user: string;
-            /** @description The first tenant of the world when not given. */
-            tenant?: string | null;
-            /** @description Their roles in the tenant, such as `tenant_admin` and `moderator`. */
+            /** @description The user's roles in the tenant, such as `tenant_admin` and `moderator`. */
             roles?: string[];
+            /** @description The user's tenant. Defaults to the first tenant in the world file. */
+            tenant?: string | null;
+            /** @description The user to issue the token for. */
+            user: string;
         };
         /**
+         * @description Response to `POST /v1/dev/token`.
          * @example {
-         *       "token": "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln",
-         *       "expires_at_ms": 1767229200000
+         *       "expires_at_ms": 1767229200000,
+         *       "token": "eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln"
          *     }
          */
         DevTokenResponse: {
-            /** @description An identity token. */
-            token: string;
-            /** @description Milliseconds since 1970; an hour from now. */
+            /** @description The expiry time, in Unix milliseconds. */
             expires_at_ms: number;
+            /** @description An identity token that is valid for one hour. */
+            token: string;
         };
         /**
+         * @description Response to `GET /v1/devices`.
          * @example {
          *       "devices": [
          *         {
@@ -2094,9 +2203,11 @@ export interface components {
          *     }
          */
         DevicesResponse: {
+            /** @description The caller's devices that have an id, most recently seen first. */
             devices: components["schemas"]["DeviceView"][];
         };
         /**
+         * @description One of the caller's devices.
          * @example {
          *       "device_id": "phone-1",
          *       "last_seen_ms": 1760000000000,
@@ -2104,198 +2215,223 @@ export interface components {
          *     }
          */
         DeviceView: {
+            /** @description The device id. */
             device_id: string;
-            /** @description When a session of it was open, milliseconds since 1970; up to half a minute old while one is. */
+            /** @description When the device last had an open session, in Unix milliseconds. Lags by up to 30 seconds while a session is open. */
             last_seen_ms: number;
-            /** @description Where. */
+            /** @description The region in which the device was seen. */
             region: string;
         };
         /**
+         * @description Response to `GET /v1/search`.
          * @example {
+         *       "complete": true,
          *       "hits": [],
-         *       "next": null,
-         *       "complete": true
+         *       "next": null
          *     }
          */
         SearchResponse: {
-            hits: components["schemas"]["SearchHit"][];
-            /** @description The cursor of the next page; null on the last. */
-            next: string | null;
-            /** @description False when hits may be missing. */
+            /** @description False if some hits may be missing. */
             complete: boolean;
+            hits: components["schemas"]["SearchHit"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
+            next: string | null;
         };
         /**
+         * @description A message that matches a search.
          * @example {
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "seq": 42,
-         *       "sender": "bob",
-         *       "ts_ms": 1767225600123,
-         *       "snippet": "Fog from the west",
          *       "highlights": [
          *         [
          *           0,
          *           3
          *         ]
-         *       ]
+         *       ],
+         *       "sender": "bob",
+         *       "seq": 42,
+         *       "snippet": "Fog from the west",
+         *       "ts_ms": 1767225600123
          *     }
          */
         SearchHit: {
             conversation_id: components["schemas"]["ConversationId"];
-            seq: number;
-            sender: string;
-            /** @description When the message was sent. */
-            ts_ms: number;
-            /** @description At most 200 characters of the message as plain text. */
-            snippet: string;
-            /** @description Start and exclusive end of each match in UTF-16 code units of the snippet. Ascending and without overlap. */
+            /** @description The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges are sorted and do not overlap. */
             highlights: number[][];
+            sender: string;
+            seq: number;
+            /** @description Up to 200 characters of the message as plain text. */
+            snippet: string;
+            /** @description When the message was sent, in Unix milliseconds. */
+            ts_ms: number;
         };
         /**
+         * @description Request body of `POST /v1/media`.
          * @example {
-         *       "name": "lamp.jpg",
+         *       "bytes": 48213,
          *       "content_type": "image/jpeg",
-         *       "bytes": 48213
+         *       "name": "lamp.jpg"
          *     }
          */
         CreateMedia: {
-            /** @description 1..255 bytes, without control characters. */
-            name: string;
-            /** @description A hint. The content decides. */
-            content_type: string;
-            /** @description The exact size. At most 1 GiB by default. */
+            /** @description The exact size in bytes. The default limit is 1 GiB. */
             bytes: number;
-            /** @description Other content is rejected. */
-            sha256?: string | null;
-            /** @description Asks for parts of at least this size. Files over 64 MiB always get parts. */
+            /** @description A hint only. The server detects the type from the content. */
+            content_type: string;
+            /** @description The file name: 1 to 255 bytes without control characters. */
+            name: string;
+            /** @description Requests a multipart upload with parts of at least this size. Files over 64 MiB are always multipart. */
             part_bytes?: number | null;
+            /** @description The expected SHA-256 in hex. Content that does not match is rejected. */
+            sha256?: string | null;
         };
         /**
+         * @description Response to `POST /v1/media` and `GET /v1/media/{id}/upload`.
          * @example {
          *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
          *       "upload": {
-         *         "method": "PUT",
-         *         "url": "https://edge.example.org/v1/blobs/TICKET",
+         *         "expires_at_ms": 1767225900000,
          *         "headers": {},
-         *         "expires_at_ms": 1767225900000
+         *         "method": "PUT",
+         *         "url": "https://edge.example.org/v1/blobs/TICKET"
          *       }
          *     }
          */
         UploadResponse: {
+            /** @description The file's id. */
             media_id: string;
+            /** @description Instructions for the upload. */
             upload: components["schemas"]["Upload"];
         };
         /**
+         * @description Upload instructions. Send either the whole file to `url` or each part to its own URL.
          * @example {
-         *       "method": "PUT",
-         *       "url": "https://edge.example.org/v1/blobs/TICKET",
+         *       "expires_at_ms": 1767225900000,
          *       "headers": {},
-         *       "expires_at_ms": 1767225900000
+         *       "method": "PUT",
+         *       "url": "https://edge.example.org/v1/blobs/TICKET"
          *     }
          */
         Upload: {
-            /** @description PUT. */
-            method: string;
-            /** @description For the whole file. Signed: it takes no token. */
-            url: string;
-            /** @description Each request carries them. */
+            /** @description When the URLs expire, in Unix milliseconds. */
+            expires_at_ms: number;
+            /** @description Headers to send with every upload request. */
             headers: {
                 [key: string]: string;
             };
-            /** @description When the URLs expire. */
-            expires_at_ms: number;
-            /** @description All parts, in order. Absent for a small file. */
+            /** @description The HTTP method, always `PUT`. */
+            method: string;
+            /** @description All parts in order. Absent for a small file. */
             parts?: components["schemas"]["UploadPart"][];
+            /** @description A signed URL that needs no token. */
+            url: string;
         };
         /**
+         * @description One part of a multipart upload.
          * @example {
-         *       "offset": 0,
          *       "bytes": 8388608,
-         *       "url": "https://edge.example.org/v1/blobs/TICKET",
-         *       "uploaded": false
+         *       "offset": 0,
+         *       "uploaded": false,
+         *       "url": "https://edge.example.org/v1/blobs/TICKET"
          *     }
          */
         UploadPart: {
-            /** @description Of its first byte in the file. */
-            offset: number;
-            /** @description Its exact size. */
+            /** @description The exact size of the part in bytes. */
             bytes: number;
-            /** @description Signed: it takes no token. */
-            url: string;
-            /** @description It has arrived whole, so a resumed upload skips it. */
+            /** @description Byte offset of the part in the file. */
+            offset: number;
+            /** @description Whether the part was fully received. A resumed upload can skip it. */
             uploaded: boolean;
+            /** @description A signed URL that needs no token. */
+            url: string;
         };
         /**
+         * @description Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`.
          * @example {
-         *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
-         *       "state": "scanning",
-         *       "name": "lamp.jpg",
+         *       "bytes": 48213,
          *       "content_type": "image/jpeg",
-         *       "bytes": 48213
+         *       "media_id": "med_0001514c7be1a09d44c2f6e83b5d1907",
+         *       "name": "lamp.jpg",
+         *       "state": "scanning"
          *     }
          */
         MediaPayload: {
-            media_id: string;
-            state: components["schemas"]["MediaState"];
-            /** @description As its uploader gave it. */
-            name: string;
-            /** @description Once ready: detected from the content. */
-            content_type: string;
-            /** @description Once ready: the size of the download. */
+            /** @description The size in bytes. Once the file is ready, this is the download size. */
             bytes: number;
-            /** @description Of the download, in hex. */
-            sha256?: string;
-            /** @description Of an image, pixels. */
-            width?: number;
-            /** @description Of an image, pixels. */
-            height?: number;
-            /** @description Once ready. Signed: it takes no token. */
-            url?: string;
-            /** @description Of an image. At most 480 pixels on each side. */
-            thumbnail_url?: string;
-            /** @description When the URLs expire. */
+            /** @description The media type. Once the file is ready, this is detected from the content. */
+            content_type: string;
+            /** @description When the URLs expire, in Unix milliseconds. */
             expires_at_ms?: number;
-            /** @description Why it was rejected: size_mismatch, sha256_mismatch, type_denied, image_too_large or scanner. */
+            /** @description Image height in pixels. */
+            height?: number;
+            /** @description The file's id. */
+            media_id: string;
+            /** @description The file name given by the uploader. */
+            name: string;
+            /** @description The reason for a rejection: `size_mismatch`, `sha256_mismatch`, `type_denied`, `image_too_large` or `scanner`. */
             reason?: string;
+            /** @description The SHA-256 of the download, in hex. */
+            sha256?: string;
+            /** @description The processing state. Only a ready file has URLs. */
+            state: components["schemas"]["MediaState"];
+            /** @description For an image, the URL of a thumbnail of at most 480 pixels per side. */
+            thumbnail_url?: string;
+            /** @description A signed URL that needs no token. */
+            url?: string;
+            /** @description Image width in pixels. */
+            width?: number;
         };
-        /** @enum {string} */
+        /**
+         * @description The processing state of a file.
+         *
+         *     - `uploading`: The upload has not been completed.
+         *     - `scanning`: The content is being checked.
+         *     - `ready`: The file can be attached and downloaded.
+         *     - `rejected`: The file failed a check and is never served.
+         * @enum {string}
+         */
         MediaState: "uploading" | "scanning" | "ready" | "rejected";
         /**
+         * @description Request body for creating an incoming webhook or a bot.
          * @example {
          *       "name": "CI"
          *     }
          */
         Named: {
-            /** @description A hook's default `username`, or a bot's display name. */
+            /** @description A webhook's default `username`, or a bot's display name. */
             name?: string | null;
         };
         /**
+         * @description An incoming webhook.
          * @example {
-         *       "hook_id": "fe71e094a1c22f66",
-         *       "user_id": "hook:fe71e094a1c22f66",
-         *       "name": "CI",
          *       "created_by": "alice",
-         *       "created_ms": 1767225600123
+         *       "created_ms": 1767225600123,
+         *       "hook_id": "fe71e094a1c22f66",
+         *       "name": "CI",
+         *       "user_id": "hook:fe71e094a1c22f66"
          *     }
          */
         Hook: {
-            hook_id: string;
-            /** @description The `sender` of its messages. */
-            user_id: string;
-            name: string | null;
-            /** @description Only when it is made. */
-            url?: string;
             created_by: string;
+            /** @description When the webhook was created, in Unix milliseconds. */
             created_ms: number;
+            hook_id: string;
+            /** @description The default `username` of its messages. */
+            name: string | null;
+            /** @description The secret URL. Returned only on creation. */
+            url?: string;
+            /** @description The `sender` of the webhook's messages. */
+            user_id: string;
         };
         /**
+         * @description Response to `GET /v1/conversations/{id}/hooks`.
          * @example {
          *       "hooks": [
          *         {
-         *           "hook_id": "fe71e094a1c22f66",
-         *           "user_id": "hook:fe71e094a1c22f66",
-         *           "name": "CI",
          *           "created_by": "alice",
-         *           "created_ms": 1767225600123
+         *           "created_ms": 1767225600123,
+         *           "hook_id": "fe71e094a1c22f66",
+         *           "name": "CI",
+         *           "user_id": "hook:fe71e094a1c22f66"
          *         }
          *       ]
          *     }
@@ -2304,7 +2440,7 @@ export interface components {
             hooks: components["schemas"]["Hook"][];
         };
         /**
-         * @description Without `body` it is read as Slack's or Discord's message.
+         * @description A message to post. Without `body`, it is parsed in Slack's or Discord's format.
          * @example {
          *       "body": "Build 7 passed.",
          *       "client_msg_id": "build-7"
@@ -2317,62 +2453,76 @@ export interface components {
             username?: string;
         };
         /**
+         * @description Request body of `POST /v1/subscriptions`.
          * @example {
-         *       "url": "https://bot.example/events",
-         *       "events": [
-         *         "message.new"
-         *       ]
-         *     }
-         */
-        CreateSubscription: {
-            url: string;
-            events: components["schemas"]["WebhookEvent"][];
-            /** @description Left out for the whole tenant. */
-            conversation_id?: string | null;
-        };
-        /** @enum {string} */
-        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated";
-        /**
-         * @example {
-         *       "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
-         *       "url": "https://bot.example/events",
          *       "events": [
          *         "message.new"
          *       ],
+         *       "url": "https://bot.example/events"
+         *     }
+         */
+        CreateSubscription: {
+            /** @description The conversation to subscribe to. Omit it to subscribe to the whole tenant. */
+            conversation_id?: string | null;
+            /** @description The event types to deliver. */
+            events: components["schemas"]["WebhookEvent"][];
+            /** @description The URL to POST events to. */
+            url: string;
+        };
+        /**
+         * @description An event type that a subscription can receive.
+         * @enum {string}
+         */
+        WebhookEvent: "message.new" | "message.edited" | "message.deleted" | "reaction" | "conversation.updated";
+        /**
+         * @description An outgoing webhook.
+         * @example {
          *       "conversation_id": null,
-         *       "state": "active",
          *       "created_by": "alice",
-         *       "created_ms": 1767225600123
+         *       "created_ms": 1767225600123,
+         *       "events": [
+         *         "message.new"
+         *       ],
+         *       "state": "active",
+         *       "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
+         *       "url": "https://bot.example/events"
          *     }
          */
         Subscription: {
-            subscription_id: string;
-            url: string;
+            /** @description Null if the subscription covers the whole tenant. */
+            conversation_id: components["schemas"]["ConversationId"] | null;
+            created_by: string;
+            /** @description When the subscription was created, in Unix milliseconds. */
+            created_ms: number;
             events: components["schemas"]["WebhookEvent"][];
-            conversation_id: string | null;
+            /** @description The signing secret. Returned only on creation. */
+            secret?: string;
             /**
-             * @description `gone`: the receiver answered 410. `left`: its maker left the conversation.
+             * @description The state of a subscription.
+             *
+             *     - `active`: Events are delivered.
+             *     - `gone`: The receiver responded with status 410.
+             *     - `left`: The creator can no longer read the conversation.
              * @enum {string}
              */
             state: "active" | "gone" | "left";
-            /** @description Only when it is made. */
-            secret?: string;
-            created_by: string;
-            created_ms: number;
+            subscription_id: string;
+            url: string;
         };
         /**
+         * @description Response to `GET /v1/subscriptions`.
          * @example {
          *       "subscriptions": [
          *         {
-         *           "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
-         *           "url": "https://bot.example/events",
+         *           "conversation_id": null,
+         *           "created_by": "alice",
+         *           "created_ms": 1767225600123,
          *           "events": [
          *             "message.new"
          *           ],
-         *           "conversation_id": null,
          *           "state": "active",
-         *           "created_by": "alice",
-         *           "created_ms": 1767225600123
+         *           "subscription_id": "sub_5d0c7a91e3b24f6a8c1d9e07",
+         *           "url": "https://bot.example/events"
          *         }
          *       ]
          *     }
@@ -2381,29 +2531,31 @@ export interface components {
             subscriptions: components["schemas"]["Subscription"][];
         };
         /**
+         * @description The result of delivering a test event.
          * @example {
          *       "delivered": true,
-         *       "status": 204,
-         *       "error": null
+         *       "error": null,
+         *       "status": 204
          *     }
          */
         SubscriptionTest: {
             delivered: boolean;
-            /** @description The receiver's HTTP status. */
-            status: number | null;
-            /** @description `status`, `unreachable` or `address_forbidden`. */
+            /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
             error: string | null;
+            /** @description The receiver's HTTP status, or null if there was no response. */
+            status: number | null;
         };
         /**
+         * @description Response to `GET /v1/subscriptions/{id}/dead-letters`.
          * @example {
          *       "dead_letters": [
          *         {
          *           "conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw",
-         *           "from_ver": 7,
-         *           "to_ver": 9,
+         *           "error": "status",
          *           "failed_ms": 1767312000123,
+         *           "from_ver": 7,
          *           "status": 500,
-         *           "error": "status"
+         *           "to_ver": 9
          *         }
          *       ]
          *     }
@@ -2412,51 +2564,57 @@ export interface components {
             dead_letters: components["schemas"]["DeadLetter"][];
         };
         /**
+         * @description A range of undeliverable events in one conversation, with the result of the last attempt.
          * @example {
          *       "conversation_id": "cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw",
-         *       "from_ver": 7,
-         *       "to_ver": 9,
+         *       "error": "status",
          *       "failed_ms": 1767312000123,
+         *       "from_ver": 7,
          *       "status": 500,
-         *       "error": "status"
+         *       "to_ver": 9
          *     }
          */
         DeadLetter: {
-            conversation_id: string;
-            /** @description The first event that was given up. */
-            from_ver: number;
-            /** @description The last one. */
-            to_ver: number;
-            failed_ms: number;
-            /** @description As in a test. */
-            status: number | null;
-            /** @description As in a test. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The cause of the failure: `status`, `unreachable` or `address_forbidden`. */
             error: string;
+            /** @description When delivery was abandoned, in Unix milliseconds. */
+            failed_ms: number;
+            /** @description The `ver` of the first event. */
+            from_ver: number;
+            /** @description The receiver's HTTP status, or null if there was no response. */
+            status: number | null;
+            /** @description The `ver` of the last event. */
+            to_ver: number;
         };
         /**
+         * @description A bot user.
          * @example {
-         *       "user_id": "bot:55ccc0756b6b64e8",
-         *       "name": "Echo",
          *       "created_by": "alice",
-         *       "created_ms": 1767225600123
+         *       "created_ms": 1767225600123,
+         *       "name": "Echo",
+         *       "user_id": "bot:55ccc0756b6b64e8"
          *     }
          */
         Bot: {
-            user_id: string;
-            name: string | null;
-            /** @description Only when it is made. */
-            token?: string;
             created_by: string;
+            /** @description When the bot was created, in Unix milliseconds. */
             created_ms: number;
+            /** @description The display name. */
+            name: string | null;
+            /** @description The bot's token. Returned only on creation. */
+            token?: string;
+            user_id: string;
         };
         /**
+         * @description Response to `GET /v1/bots`.
          * @example {
          *       "bots": [
          *         {
-         *           "user_id": "bot:55ccc0756b6b64e8",
-         *           "name": "Echo",
          *           "created_by": "alice",
-         *           "created_ms": 1767225600123
+         *           "created_ms": 1767225600123,
+         *           "name": "Echo",
+         *           "user_id": "bot:55ccc0756b6b64e8"
          *         }
          *       ]
          *     }
@@ -2465,20 +2623,24 @@ export interface components {
             bots: components["schemas"]["Bot"][];
         };
         /**
+         * @description Request body of `POST /v1/reports`.
          * @example {
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "seq": 7,
-         *       "reason": "harassment"
+         *       "reason": "harassment",
+         *       "seq": 7
          *     }
          */
         CreateReport: {
             conversation_id: components["schemas"]["ConversationId"];
-            seq: number;
-            /** @description One line of at most 256 bytes. */
-            reason: string;
+            /** @description Further details for the moderators. */
             note?: string | null;
+            /** @description The reason: one line of at most 256 bytes. */
+            reason: string;
+            /** @description The `seq` of the reported message. */
+            seq: number;
         };
         /**
+         * @description Response to `POST /v1/reports`.
          * @example {
          *       "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f"
          *     }
@@ -2487,47 +2649,64 @@ export interface components {
             report_id: string;
         };
         /**
+         * @description Response to `GET /v1/moderation/reports`.
          * @example {
-         *       "reports": [],
-         *       "next": null
+         *       "next": null,
+         *       "reports": []
          *     }
          */
         ReportPage: {
-            reports: components["schemas"]["ReportView"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
             next: string | null;
+            reports: components["schemas"]["ReportView"][];
         };
         /**
+         * @description A report as shown to moderators.
          * @example {
-         *       "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f",
-         *       "state": "open",
+         *       "actions": [],
          *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "seq": 7,
-         *       "sender": "mal",
-         *       "reporter": "ann",
          *       "reason": "spam",
-         *       "ts_ms": 1767225600000,
-         *       "actions": []
+         *       "report_id": "0-fe5a1c2b3d4e9f86d081884c7d659a2f",
+         *       "reporter": "ann",
+         *       "sender": "mal",
+         *       "seq": 7,
+         *       "state": "open",
+         *       "ts_ms": 1767225600000
          *     }
          */
         ReportView: {
+            /** @description The actions taken, oldest first. Each action appears at most once. */
+            actions: components["schemas"]["ReportDecision"][];
+            /** @description The preceding messages, oldest first. */
+            context?: components["schemas"]["MessageCopy"][];
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The reported message. Absent if the evidence was erased. */
+            message?: components["schemas"]["MessageCopy"];
+            /** @description The reporter's note. */
+            note?: string;
+            /** @description The reporter's reason, or the name of the rule. */
+            reason: string;
             report_id: string;
+            /** @description The reporting user. Absent if a rule filed the report. */
+            reporter?: string;
+            sender: string;
+            seq: number;
             /** @enum {string} */
             state: "open" | "resolved";
-            conversation_id: components["schemas"]["ConversationId"];
-            seq: number;
-            sender: string;
-            /** @description The reporter's, or the name of the rule. */
-            reason: string;
+            /** @description When the report was filed, in Unix milliseconds. */
             ts_ms: number;
-            actions: components["schemas"]["ReportDecision"][];
-            reporter?: string;
-            /** @enum {string} */
+            /**
+             * @description The rule's verdict. Absent if a user filed the report.
+             *
+             *     - `flag`: The message is kept and reported to the moderators.
+             *     - `hold`: The message is removed until a moderator releases it.
+             *     - `delete`: The message is removed permanently.
+             * @enum {string}
+             */
             verdict?: "flag" | "hold" | "delete";
-            note?: string;
-            message?: components["schemas"]["MessageCopy"];
-            context?: components["schemas"]["MessageCopy"][];
         };
         /**
+         * @description An action that a moderator took on a report.
          * @example {
          *       "action": "dismiss",
          *       "by": "ada",
@@ -2541,40 +2720,46 @@ export interface components {
             ts_ms: number;
         };
         /**
+         * @description A copy of a message, kept as evidence.
          * @example {
-         *       "seq": 7,
+         *       "body": "free money",
          *       "sender": "mal",
-         *       "ts_ms": 1767225600000,
-         *       "body": "free money"
+         *       "seq": 7,
+         *       "ts_ms": 1767225600000
          *     }
          */
         MessageCopy: {
-            seq: number;
-            sender: string;
-            ts_ms: number;
+            /** @description The text. Empty if the server cannot read it. */
             body: string;
-            reply_to?: number;
-            thread?: number;
-            mentions?: string[];
-            meta_json?: string;
+            /** @description The ids of the attachments. The files themselves are not copied. */
             media_ids?: string[];
+            mentions?: string[];
+            /** @description The message's `meta` as JSON text, because it may be nested too deeply for a parser. */
+            meta_json?: string;
+            reply_to?: number;
+            sender: string;
+            seq: number;
+            thread?: number;
+            ts_ms: number;
         };
         /**
+         * @description Request body of `POST /v1/moderation/reports/{id}`.
          * @example {
          *       "action": "suspend_user",
-         *       "reason": "threats",
-         *       "duration_s": 86400
+         *       "duration_s": 86400,
+         *       "reason": "threats"
          *     }
          */
         ResolveReport: {
             /** @enum {string} */
             action: "dismiss" | "delete_message" | "suspend_user" | "release";
-            /** @description The suspended user sees it. */
-            reason?: string | null;
-            /** @description Without it the suspension lasts until it is lifted. */
+            /** @description Duration of the suspension in seconds. By default it lasts until it is lifted. */
             duration_s?: number | null;
+            /** @description For `suspend_user`, the reason shown to the suspended user. */
+            reason?: string | null;
         };
         /**
+         * @description Response to `GET /v1/moderation/suspensions`.
          * @example {
          *       "suspensions": []
          *     }
@@ -2583,32 +2768,39 @@ export interface components {
             suspensions: components["schemas"]["Suspension"][];
         };
         /**
+         * @description A user's suspension.
          * @example {
-         *       "user_id": "mal",
-         *       "reason": "spam",
          *       "by": "ada",
-         *       "ts_ms": 1767225600000
+         *       "reason": "spam",
+         *       "ts_ms": 1767225600000,
+         *       "user_id": "mal"
          *     }
          */
         Suspension: {
-            user_id: string;
-            reason: string;
+            /** @description The moderator who suspended the user. */
             by: string;
+            /** @description The reason, which is shown to the user. */
+            reason: string;
+            /** @description When the suspension started, in Unix milliseconds. */
             ts_ms: number;
+            /** @description When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted. */
             until_ms?: number;
+            user_id: string;
         };
         /**
+         * @description Request body of `PUT /v1/moderation/suspensions/{user}`.
          * @example {
          *       "reason": "spam"
          *     }
          */
         SuspendUser: {
-            /** @description One line of at most 256 bytes. */
-            reason: string;
-            /** @description Without it the suspension lasts until it is lifted. */
+            /** @description Duration of the suspension in seconds. By default it lasts until it is lifted. */
             duration_s?: number | null;
+            /** @description The reason: one line of at most 256 bytes. */
+            reason: string;
         };
         /**
+         * @description A tenant's automatic rules.
          * @example {
          *       "rules": []
          *     }
@@ -2617,9 +2809,10 @@ export interface components {
             rules: components["schemas"]["Rule"][];
         };
         /**
+         * @description An automatic moderation rule.
          * @example {
-         *       "name": "scams",
          *       "action": "hold",
+         *       "name": "scams",
          *       "when": {
          *         "kind": "words",
          *         "words": [
@@ -2629,13 +2822,23 @@ export interface components {
          *     }
          */
         Rule: {
-            name: string;
-            /** @enum {string} */
+            /**
+             * @description The action taken on a message that matches a rule, from mildest to most severe.
+             *
+             *     - `flag`: The message is kept and reported to the moderators.
+             *     - `hold`: The message is removed until a moderator releases it.
+             *     - `delete`: The message is removed permanently.
+             * @enum {string}
+             */
             action: "flag" | "hold" | "delete";
+            /** @description The name that appears in reports and in the audit stream. */
+            name: string;
             when: components["schemas"]["RuleCondition"];
         };
+        /** @description The condition under which a rule applies. */
         RuleCondition: components["schemas"]["WordsCondition"] | components["schemas"]["LinksCondition"] | components["schemas"]["RateCondition"] | components["schemas"]["ClassifierCondition"];
         /**
+         * @description The text contains one of these words or phrases.
          * @example {
          *       "kind": "words",
          *       "words": [
@@ -2644,25 +2847,27 @@ export interface components {
          *     }
          */
         WordsCondition: {
-            /** @enum {string} */
+            /** @constant */
             kind: "words";
             words: string[];
         };
         /**
+         * @description The text links to a host in `deny`, or to a host that is not in `allow`.
          * @example {
-         *       "kind": "links",
          *       "allow": [
          *         "example.org"
-         *       ]
+         *       ],
+         *       "kind": "links"
          *     }
          */
         LinksCondition: {
-            /** @enum {string} */
-            kind: "links";
-            deny?: string[];
             allow?: string[];
+            deny?: string[];
+            /** @constant */
+            kind: "links";
         };
         /**
+         * @description The sender has sent `messages` other messages to the conversation within the window.
          * @example {
          *       "kind": "rate",
          *       "messages": 20,
@@ -2670,26 +2875,28 @@ export interface components {
          *     }
          */
         RateCondition: {
-            /** @enum {string} */
+            /** @constant */
             kind: "rate";
             messages: number;
             window_s: number;
         };
         /**
+         * @description The tenant's classifier scores the text at or above the threshold.
          * @example {
          *       "kind": "classifier",
-         *       "url": "https://ml.example.org/score",
-         *       "threshold": 0.9
+         *       "threshold": 0.9,
+         *       "url": "https://ml.example.org/score"
          *     }
          */
         ClassifierCondition: {
-            /** @enum {string} */
+            /** @constant */
             kind: "classifier";
-            url: string;
             threshold: number;
             token?: string;
+            url: string;
         };
         /**
+         * @description Response to `GET /v1/moderation/audit`.
          * @example {
          *       "entries": [],
          *       "next": null
@@ -2697,384 +2904,437 @@ export interface components {
          */
         AuditPage: {
             entries: components["schemas"]["AuditEntry"][];
+            /** @description The `cursor` for the next page, or null on the last page. */
             next: string | null;
         };
         /**
+         * @description An entry in a tenant's audit stream.
          * @example {
-         *       "ts_ms": 1767225600000,
-         *       "by": "ada",
          *       "action": "user.reinstate",
+         *       "by": "ada",
          *       "detail": {
          *         "user_id": "mal"
-         *       }
+         *       },
+         *       "ts_ms": 1767225600000
          *     }
          */
         AuditEntry: {
-            ts_ms: number;
+            /** @description The action as a noun and a verb, such as `user.suspend`. */
             action: string;
+            /** @description The acting user. Absent if an automatic rule acted. */
+            by?: string;
+            /** @description The ids of the affected resources. */
             detail: {
                 [key: string]: unknown;
             };
-            by?: string;
+            /** @description When the action was taken, in Unix milliseconds. */
+            ts_ms: number;
         };
         /**
+         * @description Payload of `hello`.
          * @example {
-         *       "session_id": "ses_1",
-         *       "user_id": "alice",
-         *       "tenant": "demo",
          *       "device_id": "phone-1",
-         *       "region": "eu-west",
          *       "edge": "r1/edge/1",
-         *       "server_time_ms": 1767225600000,
          *       "heartbeat_ms": 20000,
-         *       "resume": "rsm_7kq2",
          *       "limits": {
-         *         "frame_bytes": 65536,
-         *         "body_bytes": 16384
-         *       }
+         *         "body_bytes": 16384,
+         *         "frame_bytes": 65536
+         *       },
+         *       "region": "eu-west",
+         *       "resume": "rsm_7kq2",
+         *       "server_time_ms": 1767225600000,
+         *       "session_id": "ses_1",
+         *       "tenant": "demo",
+         *       "user_id": "alice"
          *     }
          */
         Hello: {
-            /** @description Of this connection. */
-            session_id: string;
-            /** @description As the token says. */
-            user_id: string;
-            /** @description As the token says. */
-            tenant: string;
-            /** @description As the token says, or drawn by the edge. */
+            /** @description The device id from the token, or one generated by the edge. */
             device_id: string;
-            /** @description Of the edge. */
-            region: string;
-            /** @description Which edge. */
+            /** @description Name of the edge. */
             edge: string;
-            /** @description Milliseconds since 1970. */
-            server_time_ms: number;
-            /** @description Who is silent for twice as long is gone, client or server. */
+            /** @description The heartbeat interval. A client or server that is silent for twice as long is considered disconnected. */
             heartbeat_ms: number;
-            /** @description A ticket for `resume`, which comes later. */
-            resume: string;
+            /** @description Size limits of the session. */
             limits: components["schemas"]["HelloLimits"];
+            /** @description Name of the edge's region. */
+            region: string;
+            /** @description A single-use ticket for `resume`, valid for 24 hours at any edge. */
+            resume: string;
+            /** @description The server's clock, in Unix milliseconds. */
+            server_time_ms: number;
+            /** @description The id of this session. */
+            session_id: string;
+            /** @description The tenant from the token. */
+            tenant: string;
+            /** @description The user id from the token. */
+            user_id: string;
         };
         /**
+         * @description Size limits of the session.
          * @example {
-         *       "frame_bytes": 65536,
-         *       "body_bytes": 16384
+         *       "body_bytes": 16384,
+         *       "frame_bytes": 65536
          *     }
          */
         HelloLimits: {
-            /** @description Largest text frame from a client. */
-            frame_bytes: number;
-            /** @description Largest body of a message. */
+            /** @description Maximum size of a message body, in bytes. */
             body_bytes: number;
+            /** @description Maximum size of a client text frame, in bytes. */
+            frame_bytes: number;
         };
         /**
+         * @description Payload of `message.edited`.
          * @example {
-         *       "seq": 42,
-         *       "ver": 46,
+         *       "body": "The lamp is lit again.",
          *       "epoch": 3,
          *       "sender": "alice",
+         *       "seq": 42,
          *       "ts_ms": 1767225610000,
-         *       "body": "The lamp is lit again."
+         *       "ver": 46
          *     }
          */
         EditedPayload: {
-            /** @description Number of the message. */
-            seq: number;
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Of the change. */
-            epoch: number;
-            /** @description Who edited it. */
-            sender: string;
-            /** @description When, milliseconds since 1970. */
-            ts_ms: number;
-            /** @description What it says now; empty when it was deleted since. */
-            body: string;
-            /** @description Why there is no text: sealed, opaque or unknown. */
-            body_kind?: string;
-            /** @description The seq that it replies to. */
-            reply_to?: number;
-            /** @description The seq that started its thread. */
-            thread?: number;
-            /** @description Users who are meant. */
-            mentions?: string[];
-            /** @description The sender's own JSON, byte for byte. */
-            meta?: unknown;
-            /** @description Its files. An edit keeps them. */
+            /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            body: string;
+            /** @description Present if the text is unavailable: `sealed`, `opaque` or `unknown`. */
+            body_kind?: string;
+            /** @description The epoch in which the change was committed. */
+            epoch: number;
+            /** @description Ids of the mentioned users. */
+            mentions?: string[];
+            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            meta?: unknown;
+            /** @description The `seq` of the message that this one replies to. */
+            reply_to?: number;
+            /** @description The user who edited the message. */
+            sender: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description The `seq` of the thread's root message. */
+            thread?: number;
+            /** @description When the change was made, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
+         * @description Payload of `message.deleted`.
          * @example {
-         *       "seq": 42,
-         *       "ver": 47,
          *       "epoch": 3,
          *       "sender": "alice",
-         *       "ts_ms": 1767225620000
+         *       "seq": 42,
+         *       "ts_ms": 1767225620000,
+         *       "ver": 47
          *     }
          */
         DeletedPayload: {
-            /** @description Number of the message. */
-            seq: number;
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Of the change. */
+            /** @description The epoch in which the change was committed. */
             epoch: number;
-            /** @description Who deleted it: its author, or an admin. */
-            sender: string;
-            /** @description When, milliseconds since 1970. */
-            ts_ms: number;
-            /** @description It was pinned: the pins that are left. */
+            /** @description The remaining pins, if the deleted message was pinned. */
             pins?: number[];
+            /** @description The user who deleted the message: its author or an admin. */
+            sender: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description When the change was made, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
+         * @description Payload of `reaction`.
          * @example {
-         *       "seq": 42,
-         *       "ver": 48,
+         *       "active": true,
+         *       "count": 2,
+         *       "emoji": "👍",
          *       "epoch": 3,
          *       "sender": "bob",
+         *       "seq": 42,
          *       "ts_ms": 1767225630000,
-         *       "emoji": "👍",
-         *       "active": true,
-         *       "count": 2
+         *       "ver": 48
          *     }
          */
         ReactionPayload: {
-            /** @description Number of the message. */
-            seq: number;
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Of the change. */
-            epoch: number;
-            /** @description Who reacts. */
-            sender: string;
-            /** @description When, milliseconds since 1970. */
-            ts_ms: number;
-            /** @description With what. */
-            emoji: string;
-            /** @description False: the reaction is taken back. */
+            /** @description `true` adds the reaction, `false` removes it. */
             active: boolean;
-            /** @description Users who react so, after it. */
+            /** @description Number of users with this reaction on the message after the change. */
             count: number;
+            /** @description The reaction. */
+            emoji: string;
+            /** @description The epoch in which the change was committed. */
+            epoch: number;
+            /** @description The user who reacted. */
+            sender: string;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description When the change was made, in Unix milliseconds. */
+            ts_ms: number;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
-         * @description The conversation, and the user's place in it.
+         * @description Payload of `conversation.joined`: the conversation and the user's membership in it.
          * @example {
-         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
-         *       "kind": "group",
-         *       "name": "lighthouse keepers",
-         *       "zone": "global",
-         *       "home_region": "us-east",
          *       "acting_region": "us-east",
+         *       "avatar_media_id": null,
+         *       "conversation_id": "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6",
          *       "durability": "multi-region",
          *       "epoch": 3,
-         *       "ver": 44,
          *       "head_seq": 42,
-         *       "member_count": 3,
-         *       "role": "member",
-         *       "joined_seq": 43,
-         *       "topic": "who lights the lamp",
-         *       "avatar_media_id": null,
-         *       "post_policy": "all",
+         *       "home_region": "us-east",
          *       "join_policy": "invite",
+         *       "joined_seq": 43,
+         *       "kind": "group",
+         *       "member_count": 3,
+         *       "name": "lighthouse keepers",
          *       "pins": [
          *         7
-         *       ]
+         *       ],
+         *       "post_policy": "all",
+         *       "role": "member",
+         *       "topic": "who lights the lamp",
+         *       "ver": 44,
+         *       "zone": "global"
          *     }
          */
         JoinedPayload: {
-            conversation_id: components["schemas"]["ConversationId"];
-            kind: components["schemas"]["ConversationKind"];
-            /** @description Null for a direct conversation. */
-            name: string | null;
-            /** @description The residency zone in which it rests. */
-            zone: string;
-            /** @description Where it lives. */
-            home_region: string;
-            /** @description Where it is served now. */
+            /** @description The region that currently serves the conversation. */
             acting_region: string;
-            durability: components["schemas"]["Durability"];
-            /** @description Of the change. */
-            epoch: number;
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Number of the last message; 0 when there is none. */
-            head_seq: number;
-            /** @description All its members. */
-            member_count: number;
-            role: components["schemas"]["Role"];
-            /** @description The first seq that counts as unread for the user. */
-            joined_seq: number;
-            /** @description What it is about; null: nothing is said. */
-            topic: string | null;
-            /** @description Its picture; null: none. */
+            /** @description The media id of the group's avatar, or null if none is set. */
             avatar_media_id: string | null;
-            post_policy: components["schemas"]["PostPolicy"];
+            /** @description The conversation id. */
+            conversation_id: components["schemas"]["ConversationId"];
+            /** @description The durability class of its messages. */
+            durability: components["schemas"]["Durability"];
+            /** @description The epoch in which the change was committed. */
+            epoch: number;
+            /** @description The `seq` of the latest message, or 0 if there is none. */
+            head_seq: number;
+            /** @description The conversation's home region. */
+            home_region: string;
+            /** @description The members who may create invite links. */
             join_policy: components["schemas"]["JoinPolicy"];
-            /** @description Pinned messages, the one pinned last at the end. */
+            /** @description The first `seq` that can count as unread for the member. */
+            joined_seq: number;
+            /** @description The kind of conversation. */
+            kind: components["schemas"]["ConversationKind"];
+            /** @description The total number of members. */
+            member_count: number;
+            /** @description The group name, or null for a direct conversation. */
+            name: string | null;
+            /** @description The `seq` of each pinned message, in the order in which they were pinned. */
             pins: number[];
+            /** @description The members who may post in a group. */
+            post_policy: components["schemas"]["PostPolicy"];
+            /** @description The user's role. */
+            role: components["schemas"]["Role"];
+            /** @description The topic, or null if none is set. */
+            topic: string | null;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
+            /** @description The residency zone in which the conversation is stored. */
+            zone: string;
         };
         /**
+         * @description Payload of `conversation.left`.
          * @example {
-         *       "ver": 44,
+         *       "by": "alice",
          *       "epoch": 3,
-         *       "by": "alice"
+         *       "ver": 44
          *     }
          */
         LeftPayload: {
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Of the change. */
-            epoch: number;
-            /** @description Who removed the user. Perhaps the user. */
+            /** @description The user who removed the member, which may be the member themselves. */
             by: string;
+            /** @description The epoch in which the change was committed. */
+            epoch: number;
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
-         * @description What changed. What is absent did not.
+         * @description Payload of `conversation.updated`. Absent fields are unchanged.
          * @example {
-         *       "ver": 46,
-         *       "epoch": 3,
          *       "by": "alice",
+         *       "epoch": 3,
          *       "name": "lamp keepers",
-         *       "post_policy": "admins"
+         *       "post_policy": "admins",
+         *       "ver": 46
          *     }
          * @example {
-         *       "ver": 44,
-         *       "epoch": 3,
-         *       "by": "alice",
          *       "added": [
          *         {
-         *           "user_id": "dave",
-         *           "role": "member"
+         *           "role": "member",
+         *           "user_id": "dave"
          *         }
          *       ],
+         *       "by": "alice",
+         *       "epoch": 3,
+         *       "member_count": 3,
          *       "removed": [
          *         "bob"
          *       ],
          *       "roles": {
          *         "carol": "admin"
          *       },
-         *       "member_count": 3
+         *       "ver": 44
          *     }
          */
         UpdatedPayload: {
-            /** @description Number of the change. */
-            ver: number;
-            /** @description Of the change. */
-            epoch: number;
-            /** @description Who asked for it. Absent when an operator moved the conversation. */
-            by?: string;
-            /** @description Now in. */
+            /** @description The region that currently serves the conversation. */
+            acting_region?: string;
+            /** @description Added members. */
             added?: components["schemas"]["AddedPayload"][];
-            /** @description Now out. */
+            /** @description The media id of the new avatar. Empty if it was cleared. */
+            avatar_media_id?: string;
+            /** @description The user who made the change. Absent if an operator moved the conversation. */
+            by?: string;
+            /** @description The epoch in which the change was committed. */
+            epoch: number;
+            /** @description The new home region. */
+            home_region?: string;
+            /** @description The new join policy. */
+            join_policy?: components["schemas"]["JoinPolicy"];
+            /** @description Number of members after the change. */
+            member_count?: number;
+            /** @description The new group name. */
+            name?: string;
+            /** @description The new list of pinned messages. */
+            pins?: number[];
+            /** @description The new post policy. */
+            post_policy?: components["schemas"]["PostPolicy"];
+            /** @description Removed members. */
             removed?: string[];
-            /** @description Still in, with another role. */
+            /** @description Existing members whose role changed, with the new role. */
             roles?: {
                 [key: string]: components["schemas"]["Role"];
             };
-            /** @description All members after the change. */
-            member_count?: number;
-            /** @description Where the conversation lives now. */
-            home_region?: string;
-            /** @description Where it is served now. */
-            acting_region?: string;
-            /** @description The group's name from now on. */
-            name?: string;
-            /** @description What it is about from now on; empty: nothing is said. */
+            /** @description The new topic. Empty if it was cleared. */
             topic?: string;
-            /** @description Its picture from now on; empty: none. */
-            avatar_media_id?: string;
-            post_policy?: components["schemas"]["PostPolicy"];
-            join_policy?: components["schemas"]["JoinPolicy"];
-            /** @description The pinned messages from now on. */
-            pins?: number[];
+            /** @description Position of the change in its conversation. Starts at 1 and counts every change, not only messages. */
+            ver: number;
         };
         /**
+         * @description A member who was added to a conversation.
          * @example {
-         *       "user_id": "dave",
-         *       "role": "member"
+         *       "role": "member",
+         *       "user_id": "dave"
          *     }
          */
         AddedPayload: {
-            user_id: string;
+            /** @description The member's role. */
             role: components["schemas"]["Role"];
+            /** @description The user id. */
+            user_id: string;
         };
         /**
+         * @description Payload of `user.blocked`, sent to the blocking user's own sessions.
          * @example {
-         *       "user_id": "mallory",
-         *       "blocked": true
+         *       "blocked": true,
+         *       "user_id": "mallory"
          *     }
          */
         BlockedPayload: {
-            /** @description Who. */
-            user_id: string;
-            /** @description False: no longer. */
+            /** @description `true` if the user was blocked, `false` if unblocked. */
             blocked: boolean;
+            /** @description The user id. */
+            user_id: string;
         };
         /**
+         * @description Payload of `typing`.
          * @example {
-         *       "user_id": "bob",
+         *       "expires_ms": 6000,
          *       "state": "start",
-         *       "expires_ms": 6000
+         *       "user_id": "bob"
          *     }
          */
         TypingPayload: {
-            /** @description Who. */
-            user_id: string;
-            state: components["schemas"]["TypingState"];
-            /** @description After so many milliseconds without another one they have stopped. */
+            /** @description Treat the user as having stopped if no further `typing` frame arrives within this many milliseconds. */
             expires_ms: number;
+            /** @description Whether the user is typing. */
+            state: components["schemas"]["TypingState"];
+            /** @description The user id. */
+            user_id: string;
         };
-        /** @enum {string} */
+        /**
+         * @description Whether the user is typing.
+         *
+         *     - `start`: The user started or is still typing.
+         *     - `stop`: The user stopped typing.
+         * @enum {string}
+         */
         TypingState: "start" | "stop";
         /**
+         * @description Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins.
          * @example {
-         *       "user_id": "bob",
          *       "kind": "read",
-         *       "seq": 42
+         *       "seq": 42,
+         *       "user_id": "bob"
          *     }
          */
         ReceiptPayload: {
-            /** @description Who. */
-            user_id: string;
+            /** @description The kind of receipt. */
             kind: components["schemas"]["ReceiptKind"];
-            /** @description To all up to this message. */
+            /** @description The receipt covers all messages up to and including this `seq`. */
             seq: number;
+            /** @description The user id. */
+            user_id: string;
         };
-        /** @enum {string} */
+        /**
+         * @description The kind of receipt.
+         *
+         *     - `delivered`: A device received the messages.
+         *     - `read`: The user read the messages, which implies delivery.
+         * @enum {string}
+         */
         ReceiptKind: "delivered" | "read";
         /**
+         * @description Payload of `presence`.
          * @example {
-         *       "user_id": "bob",
-         *       "state": "away"
+         *       "state": "away",
+         *       "user_id": "bob"
          *     }
          * @example {
-         *       "user_id": "bob",
+         *       "last_seen_ms": 1767225640000,
          *       "state": "offline",
-         *       "last_seen_ms": 1767225640000
+         *       "user_id": "bob"
          *     }
          */
         PresencePayload: {
-            /** @description Who. */
-            user_id: string;
-            state: components["schemas"]["PresenceState"];
-            /** @description When a user who is offline last was there, milliseconds since 1970, if that is known and they let others know. */
+            /** @description When the user was last online, in Unix milliseconds. Present only for offline users who share it. */
             last_seen_ms?: number;
+            /** @description The user's presence, aggregated over all devices. */
+            state: components["schemas"]["PresenceState"];
+            /** @description The user id. */
+            user_id: string;
         };
-        /** @enum {string} */
+        /**
+         * @description A user's presence as seen by others.
+         *
+         *     - `online`: Connected and active.
+         *     - `away`: Connected but idle.
+         *     - `dnd`: Connected, with do-not-disturb enabled.
+         *     - `offline`: Disconnected or invisible.
+         * @enum {string}
+         */
         PresenceState: "online" | "away" | "dnd" | "offline";
         /**
+         * @description Payload of `behind`.
          * @example {
          *       "from_seq": 43,
          *       "to_seq": 61
          *     }
          */
         BehindPayload: {
-            /** @description The first message that was not sent live. */
+            /** @description The first message that was not delivered live. */
             from_seq: number;
-            /** @description The last one. */
+            /** @description The last message that was not delivered live. */
             to_seq: number;
         };
         /**
+         * @description Payload of `sync.done`.
          * @example {
          *       "heads": {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 42
@@ -3085,182 +3345,233 @@ export interface components {
          *     }
          */
         SyncDonePayload: {
-            /** @description For each conversation asked about, the number of its last message. */
+            /** @description The latest `seq` of each requested conversation. */
             heads: {
                 [key: string]: number;
             };
-            /** @description The same with the number of its last change. */
+            /** @description The latest `ver` of each requested conversation. */
             vers: {
                 [key: string]: number;
             };
         };
         /**
+         * @description Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue from this position.
          * @example {
          *       "head_seq": 9042,
          *       "ver": 9977
          *     }
          */
         SyncResetPayload: {
-            /** @description Number of the last message. */
+            /** @description The `seq` of the latest message, or 0 if there is none. */
             head_seq: number;
-            /** @description Number of the last change. */
+            /** @description The `ver` of the latest change. */
             ver: number;
         };
         /**
+         * @description Payload of `goaway`.
          * @example {
-         *       "reconnect_after_ms": 1500,
          *       "alternatives": [
          *         "http://127.0.0.1:8081"
          *       ],
-         *       "reason": "draining"
+         *       "reason": "draining",
+         *       "reconnect_after_ms": 1500
          *     }
          */
         GoawayPayload: {
-            /** @description Not before. */
-            reconnect_after_ms: number;
             /** @description URLs of other edges, best first. */
             alternatives: string[];
-            /** @description For people. */
+            /** @description A human-readable reason. */
             reason: string;
+            /** @description Minimum delay before reconnecting, in milliseconds. */
+            reconnect_after_ms: number;
         };
         /**
+         * @description Payload of `error`.
          * @example {
          *       "code": "not_a_member",
          *       "message": "you are not a member of this conversation"
          *     }
          */
         ErrorPayload: {
+            /** @description The machine-readable error code. */
             code: components["schemas"]["ErrorCode"];
-            /** @description For people. */
+            /** @description A human-readable description. */
             message: string;
-            /** @description When it may be worth trying again. */
+            /** @description Suggested delay before retrying, in milliseconds. */
             retry_after_ms?: number;
         };
         /**
-         * @description For programs. `protocol.md` says what each means.
+         * @description A stable, machine-readable error code. See `errors.md` for meanings and remedies.
+         *
+         *     - `bad_frame`: The frame is not a valid envelope: invalid JSON, nested too deeply, or a missing or mistyped field.
+         *     - `unknown_type`: The server does not support this frame type.
+         *     - `too_large`: A frame, body or field exceeds its size limit.
+         *     - `unauthenticated`: The token is missing or invalid.
+         *     - `token_expired`: The token has expired.
+         *     - `forbidden`: The user's role or token does not permit the operation.
+         *     - `not_a_member`: The conversation exists in the user's tenant, but the user is not a member.
+         *     - `blocked`: The other user of the direct conversation has blocked the caller.
+         *     - `not_found`: The resource does not exist in the user's tenant.
+         *     - `bad_request`: The request is well formed but invalid.
+         *     - `rate_limited`: A rate limit was exceeded.
+         *     - `quota_exceeded`: A tenant quota has been reached. Waiting does not help.
+         *     - `client_msg_id_reused`: The `client_msg_id` was already used with different content.
+         *     - `invite_expired`: The invite link has expired.
+         *     - `invite_used_up`: The invite link has reached its maximum number of uses.
+         *     - `conflict`: The request depends on a state that the resource does not have, such as an `at_least_ver` that was lost with a region, or an incomplete upload.
+         *     - `resume_invalid`: The `resume` ticket was already used, has expired, or belongs to another user.
+         *     - `cursor_expired`: The event cursor is too old, or too many events were missed.
+         *     - `home_unavailable`: The conversation's home cannot be reached. The request may or may not have been applied.
+         *     - `residency_denied`: The tenant's residency zone does not permit the operation.
+         *     - `wrong_zone`: This edge is not allowed to serve the tenant's zone.
+         *     - `draining`: This edge is draining.
+         *     - `overloaded`: The node is overloaded.
+         *     - `internal`: The server encountered a bug.
+         *     - `unsupported`: The deployment is not configured for this operation.
          * @enum {string}
          */
-        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "unsupported" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal";
+        ErrorCode: "bad_frame" | "unknown_type" | "too_large" | "unauthenticated" | "token_expired" | "forbidden" | "not_a_member" | "blocked" | "not_found" | "bad_request" | "rate_limited" | "quota_exceeded" | "client_msg_id_reused" | "invite_expired" | "invite_used_up" | "conflict" | "resume_invalid" | "cursor_expired" | "home_unavailable" | "residency_denied" | "wrong_zone" | "draining" | "overloaded" | "internal" | "unsupported";
         /**
+         * @description Payload of `pong`.
          * @example {
          *       "server_time_ms": 1767225600123
          *     }
          */
         PongPayload: {
-            /** @description Milliseconds since 1970. */
+            /** @description The server's clock, in Unix milliseconds. */
             server_time_ms: number;
         };
         /**
+         * @description Payload of `token.renewed`.
          * @example {
          *       "expires_at_ms": 1767229200000
          *     }
          */
         TokenRenewedPayload: {
-            /** @description When the session ends now, milliseconds since 1970. */
+            /** @description When the session ends unless the token is renewed again, in Unix milliseconds. */
             expires_at_ms: number;
         };
         /**
+         * @description The sender-supplied content of a message.
          * @example {
          *       "body": "The lamp is lit.",
-         *       "reply_to": 41,
          *       "mentions": [
          *         "bob"
          *       ],
          *       "meta": {
          *         "mood": "calm"
-         *       }
+         *       },
+         *       "reply_to": 41
          *     }
          */
         MessageContent: {
-            /** @description Up to 16384 bytes of UTF-8. Empty only with attachments. */
-            body: string;
-            /** @description The seq that it replies to. */
-            reply_to?: number;
-            /** @description The seq that started its thread. */
-            thread?: number;
-            /** @description Users who are meant. */
-            mentions?: string[];
-            /** @description Any JSON of the sender's own, up to 4096 bytes. */
-            meta?: unknown;
-            /** @description Ready files that the sender may read. */
+            /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
+            /** @description The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a `body_kind`, or was deleted. */
+            body: string;
+            /** @description Ids of the mentioned users. */
+            mentions?: string[];
+            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            meta?: unknown;
+            /** @description The `seq` of the message that this one replies to. */
+            reply_to?: number;
+            /** @description The `seq` of the thread's root message. */
+            thread?: number;
         };
         /**
+         * @description Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored.
          * @example {
-         *       "seq": 42,
-         *       "body": "The lamp is lit again."
+         *       "body": "The lamp is lit again.",
+         *       "seq": 42
          *     }
          */
         EditPayload: {
-            /** @description The message. */
-            seq: number;
-            /** @description What it says from now on: 1..16384 bytes of UTF-8. */
-            body: string;
-            /** @description Changes nothing. */
-            reply_to?: number;
-            /** @description Changes nothing. */
-            thread?: number;
-            /** @description Users who are meant from now on. */
-            mentions?: string[];
-            /** @description Any JSON of the sender's own, up to 4096 bytes. */
-            meta?: unknown;
-            /** @description Changes nothing. */
+            /** @description Attached files. In a send, each must be ready and readable by the sender. */
             attachments?: components["schemas"]["AttachmentPayload"][];
+            /** @description The new text, 1 to 16384 bytes of UTF-8. */
+            body: string;
+            /** @description Ids of the mentioned users. */
+            mentions?: string[];
+            /** @description Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte. */
+            meta?: unknown;
+            /** @description The `seq` of the message that this one replies to. */
+            reply_to?: number;
+            /** @description The `seq` of the message. */
+            seq: number;
+            /** @description The `seq` of the thread's root message. */
+            thread?: number;
         };
         /**
+         * @description Payload of `message.delete`.
          * @example {
          *       "seq": 42
          *     }
          */
         DeletePayload: {
-            /** @description The message. */
+            /** @description The `seq` of the message. */
             seq: number;
         };
         /**
+         * @description Payload of `reaction.set`.
          * @example {
-         *       "seq": 42,
+         *       "active": true,
          *       "emoji": "👍",
-         *       "active": true
+         *       "seq": 42
          *     }
          */
         ReactPayload: {
-            /** @description The message. */
-            seq: number;
-            /** @description 1..64 bytes of UTF-8. */
-            emoji: string;
-            /** @description False: take it back. */
+            /** @description `true` adds the reaction, `false` removes it. */
             active: boolean;
+            /** @description The reaction, 1 to 64 bytes of UTF-8. */
+            emoji: string;
+            /** @description The `seq` of the message. */
+            seq: number;
         };
         /**
+         * @description Payload of `typing.send`.
          * @example {
          *       "state": "start"
          *     }
          */
         TypingSendPayload: {
+            /** @description Whether the user is typing. */
             state: components["schemas"]["TypingState"];
         };
         /**
+         * @description Payload of `receipt.send`.
          * @example {
          *       "kind": "read",
          *       "seq": 42
          *     }
          */
         ReceiptSendPayload: {
+            /** @description The kind of receipt. */
             kind: components["schemas"]["ReceiptKind"];
-            /** @description All up to this message. */
+            /** @description The receipt covers all messages up to and including this `seq`. */
             seq: number;
         };
         /**
+         * @description Payload of `presence.set`.
          * @example {
          *       "state": "invisible"
          *     }
          */
         PresenceSetPayload: {
+            /** @description The presence of this device. */
             state: components["schemas"]["PresenceChoice"];
         };
-        /** @enum {string} */
+        /**
+         * @description The presence that a device sets for its user.
+         *
+         *     - `online`: Connected and active.
+         *     - `away`: Connected but idle.
+         *     - `dnd`: Connected, with do-not-disturb enabled.
+         *     - `invisible`: The device appears to be disconnected.
+         * @enum {string}
+         */
         PresenceChoice: "online" | "away" | "dnd" | "invisible";
         /**
+         * @description Payload of `presence.watch` and `presence.unwatch`.
          * @example {
          *       "user_ids": [
          *         "bob",
@@ -3269,10 +3580,11 @@ export interface components {
          *     }
          */
         PresenceWatchPayload: {
-            /** @description Whom. */
+            /** @description The users to watch or unwatch. */
             user_ids: string[];
         };
         /**
+         * @description Payload of `sync`.
          * @example {
          *       "after": {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40
@@ -3280,47 +3592,49 @@ export interface components {
          *     }
          */
         SyncPayload: {
-            /** @description For each conversation, the last seq that the client has; 0 for none. */
+            /** @description The last `seq` that the client has in each conversation, or 0 for none. */
             after?: {
                 [key: string]: number;
             };
-            /** @description For each conversation that is not in `after`, the last ver that the client has. */
+            /** @description The last `ver` that the client has in each conversation that is not in `after`. */
             after_ver?: {
                 [key: string]: number;
             };
         };
         /**
+         * @description Payload of `resume`.
          * @example {
-         *       "ticket": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl",
          *       "after": {
          *         "cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6": 40
-         *       }
+         *       },
+         *       "ticket": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"
          *     }
          */
         ResumePayload: {
-            /** @description The `resume` of the earlier session's `hello`: good once, for 24 hours. */
-            ticket: string;
-            /** @description As in `sync`. */
+            /** @description The last `seq` that the client has in each conversation, or 0 for none. */
             after?: {
                 [key: string]: number;
             };
-            /** @description As in `sync`. */
+            /** @description The last `ver` that the client has in each conversation that is not in `after`. */
             after_ver?: {
                 [key: string]: number;
             };
+            /** @description The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours. */
+            ticket: string;
         };
         /**
+         * @description Payload of `token.renew`.
          * @example {
          *       "token": "eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl"
          *     }
          */
         RenewTokenPayload: {
-            /** @description A new identity token of the same user. */
+            /** @description A new identity token for the same user. */
             token: string;
         };
     };
     responses: {
-        /** @description The change is durable at the class that the answer names. */
+        /** @description The change was committed with the durability stated in the response. */
         Ack: {
             headers: {
                 [name: string]: unknown;
@@ -3334,20 +3648,20 @@ export interface components {
         ConversationId: components["schemas"]["ConversationId"];
         /** @example inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6 */
         InviteCode: string;
-        /** @description Number of the message. */
+        /** @description The `seq` of the message. */
         Seq: number;
         Limit: number;
-        /** @description The last `ver` that the client knows. The answer is no older. */
+        /** @description The latest `ver` that the client has seen. The response is at least this recent. */
         AtLeastVer: number;
-        /** @description The caller's own name for the change. Repeated under one name it is one change. */
+        /** @description An idempotency key. Retries with the same key are deduplicated. */
         ClientMsgId: string;
-        /** @description 1..64 bytes of UTF-8 without control characters. */
+        /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
         Emoji: string;
-        /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+        /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
         UserId: string;
-        /** @description The device, when the token names none. */
+        /** @description The device id, used if the token has none. */
         Device: string;
-        /** @description How others see this device; `online` when not given. */
+        /** @description The presence of this device. Defaults to `online`. */
         Presence: "online" | "away" | "dnd" | "invisible";
     };
     requestBodies: never;
@@ -3364,10 +3678,10 @@ export type ConversationKind = components['schemas']['ConversationKind'];
 export type GroupPayload = components['schemas']['GroupPayload'];
 export type ConversationId = components['schemas']['ConversationId'];
 export type Durability = components['schemas']['Durability'];
+export type JoinPolicy = components['schemas']['JoinPolicy'];
 export type MemberPayload = components['schemas']['MemberPayload'];
 export type Role = components['schemas']['Role'];
 export type PostPolicy = components['schemas']['PostPolicy'];
-export type JoinPolicy = components['schemas']['JoinPolicy'];
 export type CreateGroup = components['schemas']['CreateGroup'];
 export type ChangeSettings = components['schemas']['ChangeSettings'];
 export type CreateInvite = components['schemas']['CreateInvite'];
@@ -3509,7 +3823,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description A stream token. */
+            /** @description The stream token. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3532,7 +3846,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Upgraded. The first frame is `hello`. Where subprotocols were offered, `hearth.v1` is selected. */
+            /** @description The connection was upgraded, and the first frame is `hello`. If the client offered subprotocols, `hearth.v1` is selected. */
             101: {
                 headers: {
                     [name: string]: unknown;
@@ -3554,7 +3868,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description It was there already. */
+            /** @description The conversation already exists. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3563,7 +3877,7 @@ export interface operations {
                     "application/json": components["schemas"]["GroupPayload"];
                 };
             };
-            /** @description This request created it. */
+            /** @description The conversation was created. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -3587,7 +3901,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The group. */
+            /** @description The new group. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -3601,7 +3915,7 @@ export interface operations {
     readGroup: {
         parameters: {
             query?: {
-                /** @description The members after this user, in the order of user ids. Take it from `members_next`. */
+                /** @description Returns the members after this user id. Use `members_next` from the previous page. */
                 members_after?: string;
             };
             header?: never;
@@ -3612,7 +3926,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The conversation. At most 1,000 members at once. */
+            /** @description The conversation, with at most 1,000 members per page. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3638,7 +3952,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The group after the change. */
+            /** @description The updated group. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3684,7 +3998,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The link. */
+            /** @description The new invite link. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -3706,7 +4020,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description They are worth nothing any more. */
+            /** @description The invite links were revoked. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -3727,7 +4041,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The group, of which the caller is now a member. */
+            /** @description The group that the caller joined. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3750,7 +4064,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description It is worth nothing any more. */
+            /** @description The invite link was revoked. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -3765,14 +4079,14 @@ export interface operations {
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The conversation after the change. */
+            /** @description The updated conversation. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3789,14 +4103,14 @@ export interface operations {
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The conversation after the change. */
+            /** @description The updated conversation. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3810,25 +4124,25 @@ export interface operations {
     readThread: {
         parameters: {
             query?: {
-                /** @description The page that ends before this seq. */
+                /** @description Returns the page that ends before this `seq`. */
                 before?: number;
-                /** @description The page that starts after this seq. */
+                /** @description Returns the page that starts after this `seq`. */
                 after?: number;
                 limit?: components["parameters"]["Limit"];
-                /** @description The last `ver` that the client knows. The answer is no older. */
+                /** @description The latest `ver` that the client has seen. The response is at least this recent. */
                 at_least_ver?: components["parameters"]["AtLeastVer"];
             };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description The page. */
+            /** @description The requested page. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3842,10 +4156,10 @@ export interface operations {
     readChanges: {
         parameters: {
             query?: {
-                /** @description The changes after this one; all, when left out. */
+                /** @description Returns the changes after this `ver`. By default, starts at the first change. */
                 after_ver?: number;
                 limit?: components["parameters"]["Limit"];
-                /** @description The last `ver` that the client knows. The answer is no older. */
+                /** @description The latest `ver` that the client has seen. The response is at least this recent. */
                 at_least_ver?: components["parameters"]["AtLeastVer"];
             };
             header?: never;
@@ -3856,7 +4170,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The page. */
+            /** @description The requested page. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3882,7 +4196,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The group after the change. */
+            /** @description The updated group. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3896,12 +4210,12 @@ export interface operations {
     readHistory: {
         parameters: {
             query?: {
-                /** @description The page that ends before this seq. */
+                /** @description Returns the page that ends before this `seq`. */
                 before?: number;
-                /** @description The page that starts after this seq. */
+                /** @description Returns the page that starts after this `seq`. */
                 after?: number;
                 limit?: components["parameters"]["Limit"];
-                /** @description The last `ver` that the client knows. The answer is no older. */
+                /** @description The latest `ver` that the client has seen. The response is at least this recent. */
                 at_least_ver?: components["parameters"]["AtLeastVer"];
             };
             header?: never;
@@ -3912,7 +4226,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The page. */
+            /** @description The requested page. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3926,7 +4240,7 @@ export interface operations {
     readReceipts: {
         parameters: {
             query?: {
-                /** @description Also count the members who have read this message. */
+                /** @description Also counts the members who have read this message. */
                 seq?: number;
             };
             header?: never;
@@ -3937,7 +4251,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Members in the order of their ids. */
+            /** @description The members, ordered by user id. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -3951,13 +4265,13 @@ export interface operations {
     deleteMessage: {
         parameters: {
             query?: {
-                /** @description The caller's own name for the change. Repeated under one name it is one change. */
+                /** @description An idempotency key. Retries with the same key are deduplicated. */
                 client_msg_id?: components["parameters"]["ClientMsgId"];
             };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
             };
             cookie?: never;
@@ -3973,7 +4287,7 @@ export interface operations {
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
             };
             cookie?: never;
@@ -3990,15 +4304,15 @@ export interface operations {
     react: {
         parameters: {
             query?: {
-                /** @description The caller's own name for the change. Repeated under one name it is one change. */
+                /** @description An idempotency key. Retries with the same key are deduplicated. */
                 client_msg_id?: components["parameters"]["ClientMsgId"];
             };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
-                /** @description 1..64 bytes of UTF-8 without control characters. */
+                /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
                 emoji: components["parameters"]["Emoji"];
             };
             cookie?: never;
@@ -4011,15 +4325,15 @@ export interface operations {
     takeReactionBack: {
         parameters: {
             query?: {
-                /** @description The caller's own name for the change. Repeated under one name it is one change. */
+                /** @description An idempotency key. Retries with the same key are deduplicated. */
                 client_msg_id?: components["parameters"]["ClientMsgId"];
             };
             header?: never;
             path: {
                 id: components["parameters"]["ConversationId"];
-                /** @description Number of the message. */
+                /** @description The `seq` of the message. */
                 seq: components["parameters"]["Seq"];
-                /** @description 1..64 bytes of UTF-8 without control characters. */
+                /** @description The reaction, 1 to 64 bytes of UTF-8 without control characters. */
                 emoji: components["parameters"]["Emoji"];
             };
             cookie?: never;
@@ -4042,7 +4356,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description An earlier send with this `client_msg_id` counted. */
+            /** @description A message with this `client_msg_id` was already committed. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4051,7 +4365,7 @@ export interface operations {
                     "application/json": components["schemas"]["AckPayload"];
                 };
             };
-            /** @description The message is durable at the class that the answer names. */
+            /** @description The message was committed with the durability stated in the response. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -4066,7 +4380,7 @@ export interface operations {
         parameters: {
             query?: {
                 limit?: components["parameters"]["Limit"];
-                /** @description The page after this one. Take it from `next`. */
+                /** @description The `next` value from the previous page. */
                 cursor?: string;
             };
             header?: never;
@@ -4101,7 +4415,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description All of them, as they are now. */
+            /** @description The complete updated settings. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4121,7 +4435,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description As they are now. */
+            /** @description The current profile and settings. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4145,7 +4459,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description As they are now. */
+            /** @description The current profile and settings. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4161,7 +4475,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
                 user: components["parameters"]["UserId"];
             };
             cookie?: never;
@@ -4182,9 +4496,9 @@ export interface operations {
     readUsers: {
         parameters: {
             query?: {
-                /** @description People whose name or id begins so, in any case; at most 20. Refused with `forbidden` where the tenant's directory is off. */
+                /** @description A case-insensitive prefix of a display name or user id. Returns at most 20 users. Fails with `forbidden` if the tenant's directory is disabled. */
                 query?: string;
-                /** @description At most 200 ids, with commas between them. An id that has a comma itself is asked for alone. */
+                /** @description Up to 200 comma-separated user ids. Use `/v1/users/{user}` for an id that contains a comma. */
                 ids?: string;
             };
             header?: never;
@@ -4193,7 +4507,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description In the order of the ids, or of what they are found by. Those whose home does not answer now are left out. */
+            /** @description The profiles, ordered by `ids` or by the matching name. Users whose home is currently unreachable are omitted. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4213,7 +4527,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description All of them. */
+            /** @description The complete list. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4229,14 +4543,14 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
                 user: components["parameters"]["UserId"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description They are blocked. */
+            /** @description The user is blocked. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4250,14 +4564,14 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
                 user: components["parameters"]["UserId"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description They are not blocked. */
+            /** @description The user is not blocked. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4269,13 +4583,13 @@ export interface operations {
     readEvents: {
         parameters: {
             query?: {
-                /** @description The device, when the token names none. */
+                /** @description The device id, used if the token has none. */
                 device_id?: components["parameters"]["Device"];
-                /** @description How others see this device; `online` when not given. */
+                /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
             };
             header?: {
-                /** @description The `id` of the last event: what came after it follows, at any edge. Good for 24 hours. */
+                /** @description The `id` of the last event received. The stream resumes after it. Valid for 24 hours at any edge. */
                 "Last-Event-ID"?: string;
             };
             path?: never;
@@ -4283,7 +4597,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Events, for as long as the connection lasts. */
+            /** @description A stream of events that lasts until the connection closes. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4297,13 +4611,13 @@ export interface operations {
     poll: {
         parameters: {
             query?: {
-                /** @description The device, when the token names none. */
+                /** @description The device id, used if the token has none. */
                 device_id?: components["parameters"]["Device"];
-                /** @description How others see this device; `online` when not given. */
+                /** @description The presence of this device. Defaults to `online`. */
                 presence?: components["parameters"]["Presence"];
-                /** @description From the last answer; without it events start now. Good for 24 hours, at any edge. */
+                /** @description The cursor from the previous response, valid for 24 hours at any edge. Without it, only new events are returned. */
                 cursor?: string;
-                /** @description How long to wait for the first event. */
+                /** @description Maximum time to wait for the first event, in milliseconds. */
                 wait_ms?: number;
             };
             header?: never;
@@ -4312,7 +4626,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description What has come, perhaps nothing. */
+            /** @description The events since the cursor. The list is empty if the wait timed out. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4332,7 +4646,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Rates and sizes. */
+            /** @description The limits. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4352,7 +4666,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The edges that take clients now. */
+            /** @description The client configuration, including the edges that currently accept clients. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4396,7 +4710,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Those that have names, the one seen last first. */
+            /** @description The devices seen in this edge's region and all devices registered for push, most recently seen first. Devices without an id are omitted. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4404,7 +4718,7 @@ export interface operations {
                 content: {
                     "application/json": components["schemas"]["DevicesResponse"] & {
                         devices?: {
-                            /** @description The provider of its push registration: `fcm`, `apns` or `webpush`. */
+                            /** @description The device's push provider: `fcm`, `apns` or `webpush`. */
                             push: string | null;
                         }[];
                     };
@@ -4423,7 +4737,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description It has none any more. */
+            /** @description The device has no sessions. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4445,11 +4759,11 @@ export interface operations {
             content: {
                 "application/json": {
                     preview?: components["schemas"]["PushPreview"];
-                    /** @description The device gets no notification between these local times. */
+                    /** @description The device receives no notifications between these local times. */
                     quiet_hours?: {
                         from: string;
                         to: string;
-                        /** @description An IANA name, such as `Europe/Berlin`. */
+                        /** @description An IANA time zone name, such as `Europe/Berlin`. */
                         time_zone: string;
                     } | null;
                 } & ({
@@ -4467,14 +4781,14 @@ export interface operations {
                 } | {
                     /** @constant */
                     provider: "webpush";
-                    /** @description The JSON of a browser's `PushSubscription`. */
+                    /** @description A browser's `PushSubscription` as JSON. */
                     subscription: {
-                        /** @description A public HTTPS address. */
+                        /** @description A public HTTPS URL. */
                         endpoint: string;
                         keys: {
-                            /** @description 65 bytes, base64url. */
+                            /** @description The 65-byte public key in base64url. */
                             p256dh: string;
-                            /** @description 16 bytes, base64url. */
+                            /** @description The 16-byte authentication secret in base64url. */
                             auth: string;
                         };
                     };
@@ -4482,7 +4796,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description It is registered. */
+            /** @description The device is registered. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4502,7 +4816,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description It has no registration. */
+            /** @description The device is not registered. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4520,14 +4834,14 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The same at every edge. */
+            /** @description The key, which is the same at every edge. */
             200: {
                 headers: {
                     [name: string]: unknown;
                 };
                 content: {
                     "application/json": {
-                        /** @description The `applicationServerKey`: a point of P-256, base64url. */
+                        /** @description The `applicationServerKey`, a P-256 point in base64url. */
                         public_key: string;
                     };
                 };
@@ -4541,14 +4855,14 @@ export interface operations {
                 q: string;
                 conversation_id?: components["schemas"]["ConversationId"];
                 sender?: string;
-                /** @description Exclusive. */
+                /** @description An exclusive bound, in Unix milliseconds. */
                 before_ms?: number;
-                /** @description Exclusive. */
+                /** @description An exclusive bound, in Unix milliseconds. */
                 after_ms?: number;
                 order?: "newest" | "best";
-                /** @description More than 100 counts as 100. */
+                /** @description The page size. Values above 100 are treated as 100. */
                 limit?: number;
-                /** @description The `next` of the page before. */
+                /** @description The `next` value from the previous page. */
                 cursor?: string;
             };
             header?: never;
@@ -4577,7 +4891,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Of the node that answers. */
+            /** @description The status of the index on the responding node. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4587,9 +4901,9 @@ export interface operations {
                         /** @enum {string} */
                         engine: "embedded" | "opensearch";
                         region: string;
-                        /** @description Rises with each rebuild. */
+                        /** @description Increases with each rebuild. */
                         generation: number;
-                        /** @description The index has caught up with the logs. */
+                        /** @description Whether the index has caught up with the logs. */
                         current: boolean;
                         rebuilding: boolean;
                     };
@@ -4606,7 +4920,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The order is in the log. */
+            /** @description The rebuild request was committed. */
             202: {
                 headers: {
                     [name: string]: unknown;
@@ -4622,7 +4936,7 @@ export interface operations {
     createMedia: {
         parameters: {
             query?: {
-                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                /** @description Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges. */
                 proxy?: boolean;
             };
             header?: never;
@@ -4635,7 +4949,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The upload. */
+            /** @description The upload instructions. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -4649,7 +4963,7 @@ export interface operations {
     readMedia: {
         parameters: {
             query?: {
-                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                /** @description Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges. */
                 proxy?: boolean;
             };
             header?: never;
@@ -4674,7 +4988,7 @@ export interface operations {
     resumeUpload: {
         parameters: {
             query?: {
-                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                /** @description Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges. */
                 proxy?: boolean;
             };
             header?: never;
@@ -4685,7 +4999,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The upload. */
+            /** @description The upload instructions. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4699,7 +5013,7 @@ export interface operations {
     completeUpload: {
         parameters: {
             query?: {
-                /** @description The URLs lead to the edge, even where a bucket holds the file. The chat page needs this, because its CSP allows only edges. */
+                /** @description Returns URLs that go through the edge even if the file is stored in a bucket. The web client needs this because its Content Security Policy allows only edges. */
                 proxy?: boolean;
             };
             header?: never;
@@ -4741,7 +5055,7 @@ export interface operations {
                     "*/*": unknown;
                 };
             };
-            /** @description The range. */
+            /** @description The requested range. */
             206: {
                 headers: {
                     [name: string]: unknown;
@@ -4767,7 +5081,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The bytes are stored. */
+            /** @description The data was stored. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4787,7 +5101,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The hooks, without their URLs. */
+            /** @description The webhooks, without their URLs. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4813,7 +5127,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The hook, with its URL. */
+            /** @description The webhook, including its URL. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -4836,7 +5150,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Its URL no longer works. */
+            /** @description The webhook was deleted and its URL no longer works. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4849,7 +5163,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Counts as `client_msg_id`. */
+                /** @description Used as the `client_msg_id`. */
                 "Idempotency-Key"?: string;
             };
             path: {
@@ -4863,7 +5177,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The ack, or `ok` for a body of Slack's shape. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4879,7 +5193,7 @@ export interface operations {
         parameters: {
             query?: never;
             header?: {
-                /** @description Counts as `client_msg_id`. */
+                /** @description Used as the `client_msg_id`. */
                 "Idempotency-Key"?: string;
             };
             path: {
@@ -4894,7 +5208,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The ack, or `ok` for a body of Slack's shape. */
+            /** @description The acknowledgement, or the text `ok` for a request in Slack's or Discord's format. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4915,7 +5229,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The caller's own; for a tenant admin, all. */
+            /** @description The caller's subscriptions, or all subscriptions for a tenant admin. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -4939,7 +5253,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The subscription, with its secret. */
+            /** @description The subscription, including its secret. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -4961,7 +5275,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description No further attempt begins. */
+            /** @description The subscription was deleted, and no further deliveries start. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -4981,7 +5295,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description How the attempt ended. */
+            /** @description The result of the delivery attempt. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5003,7 +5317,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The last 200 ranges, oldest first. */
+            /** @description The 200 most recent ranges of events, oldest first. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5047,7 +5361,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The bot, with its token. */
+            /** @description The bot, including its token. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -5069,7 +5383,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description Its token, sessions and subscriptions end. */
+            /** @description The bot was deleted, along with its token, sessions and subscriptions. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -5091,7 +5405,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description Moderators have it, with a copy of the message. A repeat has the same id. */
+            /** @description The report was filed with a copy of the message. A repeated report returns the same id. */
             201: {
                 headers: {
                     [name: string]: unknown;
@@ -5115,7 +5429,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A page. With `state` it may be empty before the end. */
+            /** @description A page of reports. When filtering by `state`, a page can be empty even though more pages follow. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5141,7 +5455,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description The report after the action. */
+            /** @description The updated report. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5163,7 +5477,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description The report stays without it. */
+            /** @description The evidence was erased. The report itself is kept. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -5181,7 +5495,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description All of them. */
+            /** @description The complete list. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5197,7 +5511,7 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
                 user: components["parameters"]["UserId"];
             };
             cookie?: never;
@@ -5208,7 +5522,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description Every edge keeps them out within about 3 s. */
+            /** @description The user is suspended. All edges enforce this within about 3 seconds. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5224,14 +5538,14 @@ export interface operations {
             query?: never;
             header?: never;
             path: {
-                /** @description 1..128 bytes. One with a slash is written with `%2F`. */
+                /** @description A user id of 1 to 128 bytes. Encode a slash as `%2F`. */
                 user: components["parameters"]["UserId"];
             };
             cookie?: never;
         };
         requestBody?: never;
         responses: {
-            /** @description Every edge admits them within about 3 s. */
+            /** @description The suspension was lifted. All edges admit the user again within about 3 seconds. */
             204: {
                 headers: {
                     [name: string]: unknown;
@@ -5249,7 +5563,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description All of them. */
+            /** @description The complete list. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5273,7 +5587,7 @@ export interface operations {
             };
         };
         responses: {
-            /** @description They apply to every later message and edit. */
+            /** @description The new rules, which apply to all later messages and edits. */
             200: {
                 headers: {
                     [name: string]: unknown;
@@ -5296,7 +5610,7 @@ export interface operations {
         };
         requestBody?: never;
         responses: {
-            /** @description A page. */
+            /** @description The requested page. */
             200: {
                 headers: {
                     [name: string]: unknown;

@@ -32,16 +32,25 @@ fn resolved<'a>(root: &'a Value, reference: &Value) -> &'a Value {
 
 /// The few keywords of JSON Schema that the file uses; any other fails the test.
 fn fits(root: &Value, schema: &Value, value: &Value) -> bool {
+    let chars = value.as_str().map(|text| text.chars().count());
+    let length = chars.or(value.as_array().map(Vec::len)).map(|length| length as u64);
     schema.as_object().unwrap().iter().all(|(keyword, rule)| {
         let list = || rule.as_array().unwrap().iter();
         match keyword.as_str() {
-            "$schema" | "title" | "description" | "definitions" => true,
+            "$schema" | "$comment" | "title" | "description" | "definitions" => true,
             "$ref" => fits(root, resolved(root, rule), value),
             "const" => rule == value,
             "enum" => list().any(|allowed| allowed == value),
             "oneOf" => list().filter(|form| fits(root, form, value)).count() == 1,
             "required" => list().all(|field| value.get(field.as_str().unwrap()).is_some()),
             "items" => value.as_array().into_iter().flatten().all(|item| fits(root, rule, item)),
+            "additionalProperties" => {
+                value.as_object().into_iter().flatten().all(|(_, item)| fits(root, rule, item))
+            }
+            "minimum" => value.as_u64() >= rule.as_u64(),
+            "maximum" => value.as_u64() <= rule.as_u64(),
+            "minLength" => length >= rule.as_u64(),
+            "maxLength" | "maxItems" => length <= rule.as_u64(),
             "properties" => rule.as_object().unwrap().iter().all(|(field, schema)| {
                 value.get(field).is_none_or(|value| fits(root, schema, value))
             }),

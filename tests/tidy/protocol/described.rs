@@ -1,4 +1,4 @@
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use serde_json::Value;
 
@@ -12,8 +12,6 @@ const METHODS: [&str; 5] = ["get", "post", "put", "patch", "delete"];
 pub(super) struct Descriptions {
     pub(super) openapi: Value,
     pub(super) asyncapi: Value,
-    /// The schemas of both files by name, with the file. No name stands in both.
-    pub(super) schemas: BTreeMap<String, (&'static str, Value)>,
 }
 
 /// The last part of a `$ref`.
@@ -28,20 +26,7 @@ fn load(file: &str) -> Value {
 
 impl Descriptions {
     pub(super) fn load() -> Self {
-        let (openapi, asyncapi) = (load(OPENAPI), load(ASYNCAPI));
-        let mut schemas = BTreeMap::new();
-        for (file, document) in [(OPENAPI, &openapi), (ASYNCAPI, &asyncapi)] {
-            for (name, schema) in
-                document["components"]["schemas"].as_object().into_iter().flatten()
-            {
-                let before = schemas.insert(name.clone(), (file, schema.clone()));
-                assert!(
-                    before.is_none(),
-                    "{name} is described twice: refer to {OPENAPI} from {ASYNCAPI}"
-                );
-            }
-        }
-        Self { openapi, asyncapi, schemas }
+        Self { openapi: load(OPENAPI), asyncapi: load(ASYNCAPI) }
     }
 
     /// The types of the frames of an operation.

@@ -11,15 +11,19 @@ use crate::site::Site;
 
 const JOURNAL: &str = "audit";
 
+/// An entry in a tenant's audit stream.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "AuditEntry"))]
 pub struct Entry {
+    /// When the action was taken, in Unix milliseconds.
     pub ts_ms: u64,
-    /// None: an automatic rule.
+    /// The acting user. Absent if an automatic rule acted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub by: Option<UserId>,
-    /// A noun and a verb, such as `user.suspend`.
+    /// The action as a noun and a verb, such as `user.suspend`.
     pub action: String,
-    /// An object with the ids that the action concerns.
+    /// The ids of the affected resources.
+    #[cfg_attr(feature = "schema", schemars(with = "serde_json::Map<String, Value>"))]
     pub detail: Value,
 }
 

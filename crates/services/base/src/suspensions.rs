@@ -11,14 +11,18 @@ use crate::table::Table;
 const USER_PREFIX: &str = "user/";
 const VERSION_KEY: &str = "version";
 
+/// A user's suspension.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Suspension {
     pub user_id: UserId,
-    /// The user sees it.
+    /// The reason, which is shown to the user.
     pub reason: String,
+    /// The moderator who suspended the user.
     pub by: UserId,
+    /// When the suspension started, in Unix milliseconds.
     pub ts_ms: u64,
-    /// None: until it is lifted.
+    /// When the suspension ends, in Unix milliseconds. Absent if it lasts until it is lifted.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub until_ms: Option<u64>,
 }

@@ -14,12 +14,31 @@ use crate::names::{self, Name, Named};
 use crate::outgoing::Outgoing;
 use crate::{ADMIN, audit, not_found};
 
+/// A bot user.
 #[derive(Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(transform = describe_token))]
 struct Bot {
     user_id: UserId,
+    /// The display name.
     name: Option<Name>,
     created_by: UserId,
+    /// When the bot was created, in Unix milliseconds.
     created_ms: u64,
+}
+
+/// Response to `GET /v1/bots`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct BotList {
+    bots: Vec<Bot>,
+}
+
+/// Describes the field that the edge adds to the response of [`create`].
+#[cfg(feature = "schema")]
+fn describe_token(schema: &mut schemars::Schema) {
+    let description = "The bot's token. Returned only on creation.";
+    schema.ensure_object()["properties"]["token"] =
+        json!({"type": "string", "description": description});
 }
 
 /// `POST /v1/bots`. The edge adds the token to the reply.
@@ -47,7 +66,7 @@ pub(crate) async fn list(site: &Site, call: Call) -> Result<Reply, Refusal> {
     call.require(ADMIN)?;
     let bots = table(site, &call.head.tenant).list::<Bot>("").await?;
     let bots: Vec<Bot> = bots.into_iter().map(|(_, bot)| bot).collect();
-    Ok(Reply::json(200, &json!({"bots": bots})))
+    Ok(Reply::json(200, &BotList { bots }))
 }
 
 /// `DELETE /v1/bots/{user}`

@@ -11,7 +11,7 @@ use std::num::NonZeroU32;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
+use serde_json::json;
 use service::{Call, Reply, Site, Table};
 use tasks::clock::unix_ms;
 use tokio::time::Instant;
@@ -45,17 +45,45 @@ struct Hook {
     created_ms: u64,
 }
 
+/// An incoming webhook.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Hook"))]
+pub(crate) struct HookView {
+    hook_id: String,
+    /// The `sender` of the webhook's messages.
+    user_id: UserId,
+    /// The default `username` of its messages.
+    name: Option<Name>,
+    /// The secret URL. Returned only on creation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    url: Option<String>,
+    created_by: UserId,
+    /// When the webhook was created, in Unix milliseconds.
+    created_ms: u64,
+}
+
+/// Response to `GET /v1/conversations/{id}/hooks`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct HookList {
+    hooks: Vec<HookView>,
+}
+
 impl Hook {
     /// The sender of its messages.
     fn user(&self) -> UserId {
         UserId::new(format!("{}{}", UserId::HOOK_PREFIX, self.id)).expect("its id is short hex")
     }
 
-    fn shown(&self) -> Value {
-        json!({
-            "hook_id": self.id, "user_id": self.user(), "name": self.name,
-            "created_by": self.created_by, "created_ms": self.created_ms,
-        })
+    fn view(&self) -> HookView {
+        HookView {
+            hook_id: self.id.clone(),
+            user_id: self.user(),
+            name: self.name.clone(),
+            url: None,
+            created_by: self.created_by.clone(),
+            created_ms: self.created_ms,
+        }
     }
 }
 
@@ -91,9 +119,8 @@ impl Incoming {
         self.table(&actor.tenant, conversation).update(&conversation.to_string(), add).await?;
         let detail = json!({"conversation_id": conversation, "hook_id": hook.id});
         audit(&self.site, &actor, "hook.create", detail).await;
-        let mut shown = hook.shown();
-        shown["url"] = format!("{}/v1/hooks/{secret}", call.head.public_url).into();
-        Ok(Reply::json(201, &shown))
+        let url = Some(format!("{}/v1/hooks/{secret}", call.head.public_url));
+        Ok(Reply::json(201, &HookView { url, ..hook.view() }))
     }
 
     /// `GET /v1/conversations/{id}/hooks`
@@ -101,7 +128,7 @@ impl Incoming {
         let actor = call.actor()?;
         let conversation = self.administered(&actor, call.path(0)?).await?;
         let hooks = self.hooks(&actor.tenant, conversation).await?;
-        Ok(Reply::json(200, &json!({"hooks": Vec::from_iter(hooks.iter().map(Hook::shown))})))
+        Ok(Reply::json(200, &HookList { hooks: hooks.iter().map(Hook::view).collect() }))
     }
 
     /// `DELETE /v1/conversations/{id}/hooks/{hook}`

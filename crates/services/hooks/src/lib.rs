@@ -51,6 +51,21 @@ impl Default for Config {
     }
 }
 
+/// Adds the JSON Schemas of the API types to the generators.
+#[cfg(feature = "schema")]
+pub fn add_schemas(
+    requests: &mut schemars::SchemaGenerator,
+    responses: &mut schemars::SchemaGenerator,
+) {
+    requests.subschema_for::<names::Named>();
+    requests.subschema_for::<outgoing::api::Request>();
+    responses.subschema_for::<bots::BotList>();
+    responses.subschema_for::<incoming::HookList>();
+    responses.subschema_for::<outgoing::api::DeadLetterList>();
+    responses.subschema_for::<outgoing::api::SubscriptionList>();
+    responses.subschema_for::<outgoing::api::SubscriptionTest>();
+}
+
 /// Starts the service.
 ///
 /// # Errors

@@ -25,10 +25,13 @@ pub(crate) fn name(field: &str, text: &str) -> Result<Name, Refusal> {
     Name::new(text).map_err(|error| bad_request(format!("{field}: {}", error.why)))
 }
 
-/// The request to create a hook or a bot.
+/// Request body for creating an incoming webhook or a bot.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Named {
+    /// A webhook's default `username`, or a bot's display name.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = wire::limits::NAME_BYTES)))]
     name: Option<String>,
 }
 

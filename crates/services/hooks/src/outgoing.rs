@@ -5,7 +5,7 @@
 //! the shard's cursor may pass: the delivery reads the conversation's changes itself. It posts each
 //! [`event`] with a [`signature`] until [`retry`] calls it done, or one of the [`dead_letters`].
 
-mod api;
+pub(crate) mod api;
 mod cursor;
 mod dead_letters;
 mod delivery;

@@ -2,9 +2,8 @@
 
 use async_trait::async_trait;
 use serde::{Deserialize, Serialize};
-use serde_json::json;
 use service::journal::EntryId;
-use service::suspensions::Suspensions;
+use service::suspensions::{Suspension, Suspensions};
 use service::{Call, Handler, Reply, Site, audit};
 use tasks::clock::unix_ms;
 use wire::command::Refusal;
@@ -40,10 +39,36 @@ struct AuditQuery {
     cursor: Option<String>,
 }
 
+/// A tenant's automatic rules.
 #[derive(Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-struct RuleList {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct RuleList {
+    #[cfg_attr(feature = "schema", schemars(length(max = crate::rules::RULES_MAX)))]
     rules: Vec<Rule>,
+}
+
+/// Response to `POST /v1/reports`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct ReportCreated {
+    report_id: String,
+}
+
+/// Response to `GET /v1/moderation/suspensions`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct SuspensionList {
+    suspensions: Vec<Suspension>,
+}
+
+/// Response to `GET /v1/moderation/audit`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct AuditPage {
+    entries: Vec<audit::Entry>,
+    /// The `cursor` for the next page, or null on the last page.
+    next: Option<String>,
 }
 
 #[async_trait]
@@ -71,7 +96,7 @@ impl Api {
     async fn report(&self, mut call: Call) -> Result<Reply, Refusal> {
         let (request, actor) = (call.json().await?, call.actor()?);
         let id = intake::file(&self.site, &actor, request, self.config.reports_per_day).await?;
-        Ok(Reply::json(201, &json!({"report_id": id.to_string()})))
+        Ok(Reply::json(201, &ReportCreated { report_id: id.to_string() }))
     }
 
     async fn reports(&self, call: Call) -> Result<Reply, Refusal> {
@@ -98,7 +123,7 @@ impl Api {
     async fn suspensions(&self, call: Call) -> Result<Reply, Refusal> {
         call.require(MODERATORS)?;
         let list = Suspensions::of(&self.site, &call.head.tenant).list(unix_ms()).await?;
-        Ok(Reply::json(200, &json!({"suspensions": list})))
+        Ok(Reply::json(200, &SuspensionList { suspensions: list }))
     }
 
     async fn suspend(&self, mut call: Call) -> Result<Reply, Refusal> {
@@ -134,7 +159,7 @@ impl Api {
         let page = audit::page(&self.site, &call.head.tenant, after.as_ref(), limit).await?;
         let next = page.get(usize::from(limit) - 1).map(|(id, _)| id.to_string());
         let entries: Vec<_> = page.into_iter().map(|(_, entry)| entry).collect();
-        Ok(Reply::json(200, &json!({"entries": entries, "next": next})))
+        Ok(Reply::json(200, &AuditPage { entries, next }))
     }
 }
 

@@ -43,6 +43,22 @@ impl Default for Config {
     }
 }
 
+/// Adds the JSON Schemas of the API types to the generators.
+#[cfg(feature = "schema")]
+pub fn add_schemas(
+    requests: &mut schemars::SchemaGenerator,
+    responses: &mut schemars::SchemaGenerator,
+) {
+    requests.subschema_for::<api::RuleList>();
+    requests.subschema_for::<reports::actions::ResolveReport>();
+    requests.subschema_for::<reports::intake::CreateReport>();
+    requests.subschema_for::<suspensions::SuspendUser>();
+    responses.subschema_for::<api::AuditPage>();
+    responses.subschema_for::<api::ReportCreated>();
+    responses.subschema_for::<api::SuspensionList>();
+    responses.subschema_for::<reports::ReportPage>();
+}
+
 /// # Errors
 /// None: every configuration that parses works.
 pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {

@@ -21,24 +21,28 @@ use crate::rules::Verdict;
 const SCAN_MAX: u16 = 2_000;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Report {
     pub(crate) conversation_id: ConversationId,
     pub(crate) seq: u64,
     pub(crate) sender: UserId,
-    /// The reporter's, or the name of the rule.
+    /// The reporter's reason, or the name of the rule.
     pub(crate) reason: String,
+    /// When the report was filed, in Unix milliseconds.
     pub(crate) ts_ms: u64,
-    /// None: a rule filed it.
+    /// The reporting user. Absent if a rule filed the report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) reporter: Option<UserId>,
-    /// None: a user filed it.
+    /// The rule's verdict. Absent if a user filed the report.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) verdict: Option<Verdict>,
-    /// Oldest first, each action once.
+    /// The actions taken, oldest first. Each action appears at most once.
     pub(crate) actions: Vec<Decision>,
 }
 
+/// An action that a moderator took on a report.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ReportDecision"))]
 pub(crate) struct Decision {
     action: Action,
     by: UserId,
@@ -47,6 +51,7 @@ pub(crate) struct Decision {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 enum Action {
     Dismiss,
     DeleteMessage,
@@ -56,6 +61,7 @@ enum Action {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) enum State {
     Open,
     Resolved,
@@ -104,21 +110,25 @@ struct Row {
     is_approved: bool,
 }
 
-/// A report as moderators see it.
+/// A report as shown to moderators.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReportView {
     report_id: String,
     state: State,
     #[serde(flatten)]
     report: Report,
-    /// None: it was erased.
+    /// `None` if the evidence was erased.
     #[serde(flatten)]
     evidence: Option<Evidence>,
 }
 
+/// Response to `GET /v1/moderation/reports`.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ReportPage {
     reports: Vec<ReportView>,
+    /// The `cursor` for the next page, or null on the last page.
     next: Option<String>,
 }
 

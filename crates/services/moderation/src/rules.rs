@@ -10,52 +10,69 @@ use serde::{Deserialize, Serialize};
 use self::links::Links;
 use self::words::Words;
 
-const RULES_MAX: usize = 32;
+pub(crate) const RULES_MAX: usize = 32;
 const NAME_BYTES: usize = 64;
 const WINDOW_S_MAX: u64 = 3_600;
 
-/// A rule, as a tenant admin writes it.
+/// An automatic moderation rule.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Rule {
-    /// Stands in reports and in the audit stream.
+    /// The name that appears in reports and in the audit stream.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = NAME_BYTES)))]
     pub(crate) name: String,
     pub(crate) when: Condition,
     pub(crate) action: Verdict,
 }
 
+/// The condition under which a rule applies.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[serde(tag = "kind", rename_all = "snake_case", deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "RuleCondition"))]
 pub(crate) enum Condition {
-    /// The text has one of these words or phrases.
+    /// The text contains one of these words or phrases.
+    #[cfg_attr(feature = "schema", schemars(title = "WordsCondition"))]
     Words { words: Vec<String> },
-    /// The text links to a host of `deny`, or to a host outside `allow`.
+    /// The text links to a host in `deny`, or to a host that is not in `allow`.
+    #[cfg_attr(feature = "schema", schemars(title = "LinksCondition"))]
     Links {
         #[serde(default, skip_serializing_if = "Vec::is_empty")]
         deny: Vec<String>,
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(extend("type" = "array")))]
         allow: Option<Vec<String>>,
     },
-    /// The sender has sent `messages` others into the conversation within the window.
-    Rate { messages: usize, window_s: u64 },
-    /// The tenant's server gives the text this score, or a higher one.
+    /// The sender has sent `messages` other messages to the conversation within the window.
+    #[cfg_attr(feature = "schema", schemars(title = "RateCondition"))]
+    Rate {
+        #[cfg_attr(feature = "schema", schemars(range(min = 1, max = 100)))]
+        messages: usize,
+        #[cfg_attr(feature = "schema", schemars(range(min = 1, max = WINDOW_S_MAX)))]
+        window_s: u64,
+    },
+    /// The tenant's classifier scores the text at or above the threshold.
+    #[cfg_attr(feature = "schema", schemars(title = "ClassifierCondition"))]
     Classifier {
         url: String,
+        #[cfg_attr(feature = "schema", schemars(range(min = 0, max = 1)))]
         threshold: f64,
         #[serde(skip_serializing_if = "Option::is_none")]
+        #[cfg_attr(feature = "schema", schemars(extend("type" = "string")))]
         token: Option<String>,
     },
 }
 
-/// What happens to a message that breaks a rule, mildest first.
+/// The action taken on a message that matches a rule, from mildest to most severe.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub(crate) enum Verdict {
-    /// It stays, and moderators get a report.
+    /// The message is kept and reported to the moderators.
     Flag,
-    /// It is removed, and a moderator may release it.
+    /// The message is removed until a moderator releases it.
     Hold,
-    /// It is removed for good.
+    /// The message is removed permanently.
     Delete,
 }
 

@@ -13,11 +13,15 @@ use wire::{ErrorCode, UserId};
 
 use crate::text::check_reason;
 
+/// Request body of `PUT /v1/moderation/suspensions/{user}`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct SuspendUser {
+    /// The reason: one line of at most 256 bytes.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = 256)))]
     pub(crate) reason: String,
-    /// None: until it is lifted.
+    /// Duration of the suspension in seconds. By default it lasts until it is lifted.
     pub(crate) duration_s: Option<NonZeroU32>,
 }
 

@@ -44,6 +44,12 @@ use crate::feed::Feed;
 use crate::opensearch::OpenSearch;
 use crate::zone::Zone;
 
+/// Adds the JSON Schemas of the API types to the generators.
+#[cfg(feature = "schema")]
+pub fn add_schemas(responses: &mut schemars::SchemaGenerator) {
+    responses.subschema_for::<page::Page>();
+}
+
 /// # Errors
 /// When the configuration is wrong. The state of an index is never a reason.
 pub async fn start(site: Site, config: Config) -> Result<Service, StartError> {

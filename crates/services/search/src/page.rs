@@ -22,19 +22,26 @@ const ROUNDS_MAX: usize = 4;
 /// One read covers neighbouring hits. So many messages always fit into an answer.
 const SEQS_PER_READ: u64 = 8;
 
+/// Response to `GET /v1/search`.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SearchResponse"))]
 pub(crate) struct Page {
     hits: Vec<Hit>,
+    /// The `cursor` for the next page, or null on the last page.
     next: Option<String>,
-    /// False when hits may be missing.
+    /// False if some hits may be missing.
     pub(crate) complete: bool,
 }
 
+/// A message that matches a search.
 #[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "SearchHit"))]
 struct Hit {
     conversation_id: ConversationId,
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     seq: u64,
     sender: UserId,
+    /// When the message was sent, in Unix milliseconds.
     ts_ms: u64,
     #[serde(flatten)]
     snippet: Snippet,

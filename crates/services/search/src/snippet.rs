@@ -9,9 +9,12 @@ const CHARS_MAX: usize = 200;
 const LEAD_CHARS: usize = 40;
 
 #[derive(Debug, Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Snippet {
+    /// Up to 200 characters of the message as plain text.
     snippet: String,
-    /// From, and up to but not including, in UTF-16 code units.
+    /// The start and exclusive end of each match, in UTF-16 code units of the snippet. The ranges
+    /// are sorted and do not overlap.
     highlights: Vec<[usize; 2]>,
 }
 

@@ -9,6 +9,7 @@ use crate::ids::{Epoch, UserId};
 /// The members who may post in a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum PostPolicy {
     /// All members.
     #[default]
@@ -20,6 +21,7 @@ pub enum PostPolicy {
 /// The members who may create invite links.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum JoinPolicy {
     /// Admins and owners only.
     #[default]

@@ -14,32 +14,41 @@ use crate::message::Attachment;
 
 /// The sender-supplied content of a message.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MessageContent {
     /// The text, up to 16384 bytes of UTF-8. May be empty only if the message has attachments or a
     /// `body_kind`, or was deleted.
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::BODY_BYTES)))]
     pub body: String,
     /// The `seq` of the message that this one replies to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub reply_to: Option<u64>,
     /// The `seq` of the thread's root message.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub thread: Option<u64>,
     /// Ids of the mentioned users.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<crate::UserId>"))]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::MENTIONS)))]
     pub mentions: Vec<String>,
     /// Arbitrary JSON from the sender, up to 4096 bytes. Preserved byte for byte.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub meta: Option<Meta>,
     /// Attached files. In a send, each must be ready and readable by the sender.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::ATTACHMENTS)))]
     pub attachments: Vec<AttachmentPayload>,
 }
 
 /// A file attached to a message. A send needs only `media_id`. A delivered message also has the
 /// name, type and size, but never a URL.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AttachmentPayload {
     /// The file's id. `GET /v1/media/{id}` returns its URL.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::MEDIA_ID_CHARS)))]
     pub media_id: String,
     /// The file name given by the uploader.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -84,6 +93,7 @@ impl AttachmentPayload {
 /// A JSON value preserved byte for byte, including key order, number formatting and whitespace.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 #[serde(transparent)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub struct Meta(Box<RawValue>);
 
 impl Meta {

@@ -21,6 +21,7 @@ pub use super::presence::{PresencePayload, PresenceState};
 
 /// The envelope of every server frame.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Envelope<P> {
     /// The event id. For a change to a conversation it is the same at every edge.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -72,6 +73,7 @@ impl<P: Serialize> Envelope<P> {
 
 /// Payload of `hello`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Hello {
     /// The id of this session.
     pub session_id: String,
@@ -98,6 +100,7 @@ pub struct Hello {
 
 /// Size limits of the session.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct HelloLimits {
     /// Maximum size of a client text frame, in bytes.
     pub frame_bytes: u64,
@@ -108,6 +111,7 @@ pub struct HelloLimits {
 /// Whether the user is typing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum TypingState {
     /// The user started or is still typing.
     Start,
@@ -125,6 +129,7 @@ impl TypingState {
 
 /// Payload of `typing`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TypingPayload {
     /// The user id.
     pub user_id: String,
@@ -138,6 +143,7 @@ pub struct TypingPayload {
 /// The kind of receipt.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum ReceiptKind {
     /// A device received the messages.
     Delivered,
@@ -147,6 +153,7 @@ pub enum ReceiptKind {
 
 /// Payload of `receipt`. Receipts are cumulative: for each user and kind, the highest `seq` wins.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReceiptPayload {
     /// The user id.
     pub user_id: String,
@@ -158,6 +165,7 @@ pub struct ReceiptPayload {
 
 /// Payload of `behind`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BehindPayload {
     /// The first message that was not delivered live.
     pub from_seq: u64,
@@ -167,17 +175,21 @@ pub struct BehindPayload {
 
 /// Payload of `sync.done`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SyncDonePayload {
     /// The latest `seq` of each requested conversation.
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub heads: BTreeMap<ConversationId, u64>,
     /// The latest `ver` of each requested conversation.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub vers: BTreeMap<ConversationId, u64>,
 }
 
 /// Payload of `sync.reset`. Too many changes are missing: reload the visible pages and continue
 /// from this position.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SyncResetPayload {
     /// The `seq` of the latest message, or 0 if there is none.
     pub head_seq: u64,
@@ -187,6 +199,7 @@ pub struct SyncResetPayload {
 
 /// Payload of `goaway`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GoawayPayload {
     /// Minimum delay before reconnecting, in milliseconds.
     pub reconnect_after_ms: u64,
@@ -198,6 +211,7 @@ pub struct GoawayPayload {
 
 /// Payload of `error`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ErrorPayload {
     /// The machine-readable error code.
     pub code: ErrorCode,
@@ -210,6 +224,7 @@ pub struct ErrorPayload {
 
 /// Payload of `pong`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PongPayload {
     /// The server's clock, in Unix milliseconds.
     pub server_time_ms: u64,
@@ -217,6 +232,7 @@ pub struct PongPayload {
 
 /// Payload of `token.renewed`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TokenRenewedPayload {
     /// When the session ends unless the token is renewed again, in Unix milliseconds.
     pub expires_at_ms: u64,

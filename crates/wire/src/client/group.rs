@@ -10,6 +10,7 @@ use crate::ids::{ConversationId, ConversationKind, Durability};
 
 /// A conversation of any kind, as seen by its members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct GroupPayload {
     /// The conversation id.
     pub conversation_id: ConversationId,
@@ -43,6 +44,7 @@ pub struct GroupPayload {
 
 /// The group's settings and pins.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SettingsPayload {
     /// The topic, or null if none is set.
     #[serde(default)]
@@ -84,6 +86,7 @@ impl SettingsPayload {
 
 /// A member of a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MemberPayload {
     /// The user id.
     pub user_id: String,
@@ -95,6 +98,7 @@ pub struct MemberPayload {
 
 /// Payload of `conversation.joined`: the conversation and the user's membership in it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct JoinedPayload {
     /// The conversation id.
     pub conversation_id: ConversationId,
@@ -130,6 +134,7 @@ pub struct JoinedPayload {
 
 /// Payload of `conversation.left`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct LeftPayload {
     /// Position of the change in its conversation. Starts at 1 and counts every change, not only
     /// messages.
@@ -142,6 +147,7 @@ pub struct LeftPayload {
 
 /// Payload of `conversation.updated`. Absent fields are unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UpdatedPayload {
     /// Position of the change in its conversation. Starts at 1 and counts every change, not only
     /// messages.
@@ -245,6 +251,7 @@ impl UpdatedPayload {
 
 /// A member who was added to a conversation.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AddedPayload {
     /// The user id.
     pub user_id: String,

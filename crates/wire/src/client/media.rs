@@ -4,27 +4,37 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
+#[cfg(feature = "schema")]
+use crate::limits;
+
 /// Request body of `POST /v1/media`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct CreateMedia {
     /// The file name: 1 to 255 bytes without control characters.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::MEDIA_NAME_BYTES)))]
     pub name: String,
     /// A hint only. The server detects the type from the content.
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::MEDIA_NAME_BYTES)))]
     pub content_type: String,
     /// The exact size in bytes. The default limit is 1 GiB.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub bytes: u64,
     /// The expected SHA-256 in hex. Content that does not match is rejected.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(regex(pattern = "^[0-9a-fA-F]{64}$")))]
     pub sha256: Option<String>,
     /// Requests a multipart upload with parts of at least this size. Files over 64 MiB are always
     /// multipart.
     #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(range(min = 65_536)))]
     pub part_bytes: Option<u64>,
 }
 
 /// Response to `POST /v1/media` and `GET /v1/media/{id}/upload`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UploadResponse {
     /// The file's id.
     pub media_id: String,
@@ -34,6 +44,7 @@ pub struct UploadResponse {
 
 /// Upload instructions. Send either the whole file to `url` or each part to its own URL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Upload {
     /// The HTTP method, always `PUT`.
     pub method: String,
@@ -50,6 +61,7 @@ pub struct Upload {
 
 /// One part of a multipart upload.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UploadPart {
     /// Byte offset of the part in the file.
     pub offset: u64,
@@ -64,6 +76,7 @@ pub struct UploadPart {
 /// The processing state of a file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum MediaState {
     /// The upload has not been completed.
     Uploading,
@@ -77,6 +90,7 @@ pub enum MediaState {
 
 /// Response to `GET /v1/media/{id}` and `POST /v1/media/{id}/complete`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MediaPayload {
     /// The file's id.
     pub media_id: String,

@@ -10,6 +10,7 @@ use crate::message::Revision;
 
 /// Payload of `message.ack`, and the HTTP response to a send, edit, deletion or reaction.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct AckPayload {
     /// The id of a newly sent message. It is the same for every retry.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -42,6 +43,7 @@ impl AckPayload {
 /// A message: the payload of `message.new` and an element of history pages.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!remote))]
 pub struct MessagePayload {
     /// The message id. It is the same for every retry.
     pub message_id: String,
@@ -66,6 +68,7 @@ pub struct MessagePayload {
     pub ts_ms: u64,
     /// The message content.
     #[serde(flatten, skip_deserializing)]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
     pub content: MessageContent,
     /// Present if the text is unavailable: `sealed`, `opaque` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -100,6 +103,7 @@ with_content!(MessagePayload);
 
 /// The aggregate of one kind of reaction to a message.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReactionEntry {
     /// The reaction.
     pub emoji: String,
@@ -161,6 +165,7 @@ impl MessagePayload {
 /// Payload of `message.edited`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!remote))]
 pub struct EditedPayload {
     /// The `seq` of the message.
     pub seq: u64,
@@ -175,6 +180,7 @@ pub struct EditedPayload {
     pub ts_ms: u64,
     /// The new content. Empty if the message has since been deleted.
     #[serde(flatten, skip_deserializing)]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
     pub content: MessageContent,
     /// Present if the text is unavailable: `sealed`, `opaque` or `unknown`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -201,6 +207,7 @@ impl EditedPayload {
 
 /// Payload of `message.deleted`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeletedPayload {
     /// The `seq` of the message.
     pub seq: u64,
@@ -235,6 +242,7 @@ impl DeletedPayload {
 
 /// Payload of `reaction`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReactionPayload {
     /// The `seq` of the message.
     pub seq: u64,

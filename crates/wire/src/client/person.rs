@@ -10,9 +10,12 @@ use crate::person::{
     ConversationSettings, ConversationSettingsChange, Notify, Profile, ProfileChange, PushPreview,
     UserSettings,
 };
+#[cfg(feature = "schema")]
+use crate::{limits, schema};
 
 /// A user's profile, visible to everyone in the tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UserPayload {
     /// The user id.
     pub user_id: String,
@@ -29,6 +32,7 @@ pub struct UserPayload {
 
 /// The caller's own profile and private settings. Also the payload of `user.updated`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct MePayload {
     /// The user id.
     pub user_id: String,
@@ -47,6 +51,7 @@ pub struct MePayload {
 
 /// The user's privacy and notification settings.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UserSettingsPayload {
     /// Whether the user sends and receives read receipts.
     pub read_receipts: bool,
@@ -60,15 +65,21 @@ pub struct UserSettingsPayload {
 /// clears a text field.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchMe {
     /// The display name: at most 128 bytes, without control or bidirectional formatting characters.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::DISPLAY_NAME_BYTES)))]
+    #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::printable('*'))))]
     pub display_name: Option<Option<String>>,
     /// The media id of the avatar.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::OPTIONAL_MEDIA_ID)))]
     pub avatar_media_id: Option<Option<String>>,
     /// The status text, at most 512 bytes.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::STATUS_TEXT_BYTES)))]
+    #[cfg_attr(feature = "schema", schemars(regex(pattern = schema::printable('*'))))]
     pub status_text: Option<Option<String>>,
     /// The settings to change.
     #[serde(default, deserialize_with = "object", skip_serializing_if = "Option::is_none")]
@@ -78,6 +89,7 @@ pub struct PatchMe {
 /// Changes to a user's settings. Omitted fields are left unchanged.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchUserSettings {
     /// Whether the user sends and receives read receipts.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -92,6 +104,7 @@ pub struct PatchUserSettings {
 
 /// Response to `GET /v1/users`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct UsersResponse {
     /// The users that were found.
     pub users: Vec<UserPayload>,
@@ -99,6 +112,7 @@ pub struct UsersResponse {
 
 /// Response to `GET /v1/blocks`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BlocksResponse {
     /// The blocked users, ordered by id.
     pub user_ids: Vec<String>,
@@ -106,6 +120,7 @@ pub struct BlocksResponse {
 
 /// Payload of `user.blocked`, sent to the blocking user's own sessions.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct BlockedPayload {
     /// The user id.
     pub user_id: String,
@@ -115,6 +130,7 @@ pub struct BlockedPayload {
 
 /// A user's private settings for one conversation. Also the payload of `conversation.settings`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ConversationSettingsPayload {
     /// Notifications are muted until this time, in Unix milliseconds. Null if not muted.
     pub muted_until_ms: Option<u64>,
@@ -129,6 +145,7 @@ pub struct ConversationSettingsPayload {
 /// Request body of `PATCH /v1/conversations/{id}/settings`. Omitted fields are left unchanged.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PatchConversationSettings {
     /// Mutes notifications until this time, in Unix milliseconds. Null or 0 unmutes.
     #[serde(default, deserialize_with = "present", skip_serializing_if = "Option::is_none")]

@@ -8,6 +8,7 @@ use crate::presence::Presence;
 /// A user's presence as seen by others.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum PresenceState {
     /// Connected and active.
     Online,
@@ -22,6 +23,7 @@ pub enum PresenceState {
 /// The presence that a device sets for its user.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum PresenceChoice {
     /// Connected and active.
     Online,
@@ -35,6 +37,7 @@ pub enum PresenceChoice {
 
 /// Payload of `presence`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PresencePayload {
     /// The user id.
     pub user_id: String,
@@ -48,6 +51,7 @@ pub struct PresencePayload {
 
 /// Payload of `presence.set`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PresenceSetPayload {
     /// The presence of this device.
     pub state: PresenceChoice,
@@ -55,8 +59,11 @@ pub struct PresenceSetPayload {
 
 /// Payload of `presence.watch` and `presence.unwatch`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct PresenceWatchPayload {
     /// The users to watch or unwatch.
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<UserId>"))]
+    #[cfg_attr(feature = "schema", schemars(length(max = crate::limits::PRESENCE_WATCHES)))]
     pub user_ids: Vec<String>,
 }
 

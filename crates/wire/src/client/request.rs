@@ -120,46 +120,63 @@ pub struct RequestError {
     pub client_msg_id: Option<String>,
 }
 
+/// The envelope of every client frame.
 #[derive(Deserialize)]
-struct RawEnvelope<'a> {
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "ClientEnvelope"))]
+pub(crate) struct RawEnvelope<'a> {
+    /// Echoed as `re` in the response.
     #[serde(borrow, default)]
+    #[cfg_attr(feature = "schema", schemars(length(max = limits::REQUEST_ID_CHARS)))]
     id: Option<Cow<'a, str>>,
+    /// The frame type, which determines the payload.
     #[serde(borrow, rename = "type")]
     kind: Cow<'a, str>,
+    /// The conversation id.
     #[serde(borrow, default)]
     conversation_id: Option<Cow<'a, str>>,
+    /// The sender's idempotency key.
     #[serde(borrow, default)]
     client_msg_id: Option<Cow<'a, str>>,
+    /// The payload, which depends on `type`.
     #[serde(borrow, default)]
     payload: Option<&'a RawValue>,
 }
 
 /// Payload of `sync`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct SyncPayload {
     /// The last `seq` that the client has in each conversation, or 0 for none.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    #[cfg_attr(feature = "schema", schemars(extend("maxProperties" = limits::SYNC_CONVERSATIONS)))]
     pub after: BTreeMap<ConversationId, u64>,
     /// The last `ver` that the client has in each conversation that is not in `after`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub after_ver: BTreeMap<ConversationId, u64>,
 }
 
 /// Payload of `resume`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ResumePayload {
     /// The `resume` ticket from the earlier session's `hello`. Valid once, for 24 hours.
     pub ticket: String,
     /// The last `seq` that the client has in each conversation, or 0 for none.
     #[serde(default)]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
+    #[cfg_attr(feature = "schema", schemars(extend("maxProperties" = limits::SYNC_CONVERSATIONS)))]
     pub after: BTreeMap<ConversationId, u64>,
     /// The last `ver` that the client has in each conversation that is not in `after`.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    #[cfg_attr(feature = "schema", schemars(with = "BTreeMap<String, u64>"))]
     pub after_ver: BTreeMap<ConversationId, u64>,
 }
 
 /// Payload of `token.renew`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct RenewTokenPayload {
     /// A new identity token for the same user.
     pub token: String,
@@ -167,6 +184,7 @@ pub struct RenewTokenPayload {
 
 /// Payload of `typing.send`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct TypingSendPayload {
     /// Whether the user is typing.
     pub state: TypingState,
@@ -174,6 +192,7 @@ pub struct TypingSendPayload {
 
 /// Payload of `receipt.send`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReceiptSendPayload {
     /// The kind of receipt.
     pub kind: ReceiptKind,
@@ -213,11 +232,15 @@ impl SyncPayload {
 /// Payload of `message.edit`. `reply_to`, `thread` and `attachments` are ignored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(remote = "Self")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(!remote))]
+#[cfg_attr(feature = "schema", schemars(transform = crate::schema::require_text))]
 pub struct EditPayload {
     /// The `seq` of the message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
     /// The new content.
     #[serde(flatten, skip_deserializing)]
+    #[cfg_attr(feature = "schema", schemars(!skip_deserializing))]
     pub content: MessageContent,
 }
 
@@ -225,17 +248,22 @@ with_content!(EditPayload);
 
 /// Payload of `message.delete`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct DeletePayload {
     /// The `seq` of the message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
 }
 
 /// Payload of `reaction.set`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ReactPayload {
     /// The `seq` of the message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     pub seq: u64,
     /// The reaction, 1 to 64 bytes of UTF-8.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = limits::EMOJI_BYTES)))]
     pub emoji: String,
     /// `true` adds the reaction, `false` removes it.
     pub active: bool,

@@ -11,6 +11,7 @@ use super::{BASE32, Durability, IdError, RegionId, ShardId, TenantId, UserId, Zo
 /// The kind of a conversation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum ConversationKind {
     /// A named conversation whose members have roles.
     Group,

@@ -15,6 +15,7 @@ pub struct RegionId(pub u16);
 /// The replication that a change reaches before it is acknowledged.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub enum Durability {
     /// A quorum within the home datacenter.
     Region,

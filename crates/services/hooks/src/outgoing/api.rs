@@ -2,16 +2,16 @@
 
 use std::collections::BTreeSet;
 
-use serde::Deserialize;
-use serde_json::{Value, json};
+use serde::{Deserialize, Serialize};
+use serde_json::json;
 use service::{Call, Chosen, Reply};
 use tasks::clock::unix_ms;
 use wire::client::Envelope;
 use wire::command::{Query, Refusal};
-use wire::{ErrorCode, TenantId, UserId};
+use wire::{ConversationId, ErrorCode, TenantId, UserId};
 
 use super::Outgoing;
-use super::dead_letters::DeadLetters;
+use super::dead_letters::{DeadLetter, DeadLetters};
 use super::event::EventType;
 use super::signature::Secret;
 use super::subscriptions::{State, Subscription};
@@ -20,12 +20,66 @@ use crate::{ADMIN, audit, bad_request, bots, names, not_found, over_quota};
 const SUBSCRIPTIONS_PER_USER: usize = 40;
 const URL_BYTES: usize = 2_048;
 
+/// Request body of `POST /v1/subscriptions`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-struct Request {
+#[cfg_attr(
+    feature = "schema",
+    derive(schemars::JsonSchema),
+    schemars(rename = "CreateSubscription")
+)]
+pub(crate) struct Request {
+    /// The URL to POST events to.
+    #[cfg_attr(feature = "schema", schemars(length(max = URL_BYTES)))]
     url: String,
+    /// The event types to deliver.
+    #[cfg_attr(feature = "schema", schemars(with = "Vec<EventType>", length(min = 1)))]
     events: BTreeSet<EventType>,
+    /// The conversation to subscribe to. Omit it to subscribe to the whole tenant.
     conversation_id: Option<String>,
+}
+
+/// An outgoing webhook.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "Subscription"))]
+pub(crate) struct SubscriptionView {
+    subscription_id: String,
+    url: String,
+    events: Vec<EventType>,
+    /// Null if the subscription covers the whole tenant.
+    conversation_id: Option<ConversationId>,
+    state: State,
+    /// The signing secret. Returned only on creation.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    secret: Option<String>,
+    created_by: UserId,
+    /// When the subscription was created, in Unix milliseconds.
+    created_ms: u64,
+}
+
+/// Response to `GET /v1/subscriptions`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct SubscriptionList {
+    subscriptions: Vec<SubscriptionView>,
+}
+
+/// The result of delivering a test event.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct SubscriptionTest {
+    delivered: bool,
+    /// The receiver's HTTP status, or null if there was no response.
+    status: Option<u16>,
+    /// The cause of the failure: `status`, `unreachable` or `address_forbidden`.
+    error: Option<&'static str>,
+}
+
+/// Response to `GET /v1/subscriptions/{id}/dead-letters`.
+#[derive(Serialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub(crate) struct DeadLetterList {
+    dead_letters: Vec<DeadLetter>,
 }
 
 impl Outgoing {
@@ -71,15 +125,14 @@ impl Outgoing {
         }
         let detail = json!({"subscription_id": subscription.id, "conversation_id": conversation});
         audit(&self.site, &actor, "subscription.create", detail).await;
-        let mut shown = shown(&subscription);
-        shown["secret"] = subscription.secret.reveal().into();
-        Ok(Reply::json(201, &shown))
+        let secret = Some(subscription.secret.reveal());
+        Ok(Reply::json(201, &SubscriptionView { secret, ..view(subscription) }))
     }
 
     /// `GET /v1/subscriptions`
     pub(crate) async fn list(&self, call: Call) -> Result<Reply, Refusal> {
-        let shown: Vec<Value> = self.managed(call).await?.iter().map(shown).collect();
-        Ok(Reply::json(200, &json!({"subscriptions": shown})))
+        let subscriptions = self.managed(call).await?.into_iter().map(view).collect();
+        Ok(Reply::json(200, &SubscriptionList { subscriptions }))
     }
 
     /// `DELETE /v1/subscriptions/{id}`
@@ -112,15 +165,14 @@ impl Outgoing {
         };
         let attempt = self.attempt(self.zone(&tenant)?, &to, &id, envelope.to_json()).await;
         let (status, error) = (attempt.status(), attempt.error());
-        let result = json!({"delivered": error.is_none(), "status": status, "error": error});
-        Ok(Reply::json(200, &result))
+        Ok(Reply::json(200, &SubscriptionTest { delivered: error.is_none(), status, error }))
     }
 
     /// `GET /v1/subscriptions/{id}/dead-letters`
     pub(crate) async fn dead_letters(&self, call: Call) -> Result<Reply, Refusal> {
         let (tenant, subscription) = self.named(call).await?;
-        let letters = DeadLetters::of(&self.site, &tenant, &subscription).list().await?;
-        Ok(Reply::json(200, &json!({"dead_letters": letters})))
+        let dead_letters = DeadLetters::of(&self.site, &tenant, &subscription).list().await?;
+        Ok(Reply::json(200, &DeadLetterList { dead_letters }))
     }
 
     /// This only tells the user early. Egress checks the address of every connection.
@@ -163,11 +215,17 @@ impl Outgoing {
     }
 }
 
-fn shown(subscription: &Subscription) -> Value {
+fn view(subscription: Subscription) -> SubscriptionView {
     let Subscription { id, owner, url, events, conversation, secret: _, created_ms, state } =
         subscription;
-    json!({
-        "subscription_id": id, "url": url, "events": events, "conversation_id": conversation,
-        "state": state, "created_by": owner, "created_ms": created_ms,
-    })
+    SubscriptionView {
+        subscription_id: id,
+        url,
+        events,
+        conversation_id: conversation,
+        state,
+        secret: None,
+        created_by: owner,
+        created_ms,
+    }
 }

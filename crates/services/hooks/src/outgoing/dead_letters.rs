@@ -11,14 +11,20 @@ use crate::names;
 /// Entries of one subscription. When full, the oldest goes.
 const ENTRIES_MAX: usize = 200;
 
-/// Consecutive events of one conversation, and how the last attempt ended.
+/// A range of undeliverable events in one conversation, with the result of the last attempt.
 #[derive(Clone, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(super) struct DeadLetter {
     pub(super) conversation_id: ConversationId,
+    /// The `ver` of the first event.
     pub(super) from_ver: u64,
+    /// The `ver` of the last event.
     pub(super) to_ver: u64,
+    /// When delivery was abandoned, in Unix milliseconds.
     pub(super) failed_ms: u64,
+    /// The receiver's HTTP status, or null if there was no response.
     pub(super) status: Option<u16>,
+    /// The cause of the failure: `status`, `unreachable` or `address_forbidden`.
     pub(super) error: String,
 }
 

@@ -11,8 +11,9 @@ use wire::client::event::{
 
 use crate::names;
 
-/// What a subscription may ask for.
+/// An event type that a subscription can receive.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(rename = "WebhookEvent"))]
 pub(super) enum EventType {
     #[serde(rename = "message.new")]
     New,

@@ -45,13 +45,16 @@ pub(super) struct Subscription {
     pub(super) state: State,
 }
 
+/// The state of a subscription.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema), schemars(inline))]
 pub(super) enum State {
+    /// Events are delivered.
     Active,
-    /// The receiver answered 410.
+    /// The receiver responded with status 410.
     Gone,
-    /// The owner may no longer read the conversation.
+    /// The creator can no longer read the conversation.
     Left,
 }
 

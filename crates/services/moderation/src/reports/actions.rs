@@ -21,12 +21,16 @@ const RELEASE_PREFIX: &str = "released-";
 /// Not the report's own reason: that could give the reporter away.
 const DEFAULT_REASON: &str = "a message of yours broke the rules";
 
+/// Request body of `POST /v1/moderation/reports/{id}`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct ResolveReport {
     action: Action,
-    /// These two count with `suspend_user`.
+    /// For `suspend_user`, the reason shown to the suspended user.
+    #[cfg_attr(feature = "schema", schemars(length(max = 256)))]
     reason: Option<String>,
+    /// Duration of the suspension in seconds. By default it lasts until it is lifted.
     duration_s: Option<NonZeroU32>,
 }
 

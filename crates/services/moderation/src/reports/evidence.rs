@@ -11,20 +11,25 @@ const CONTEXT_CHARS: usize = 500;
 const BYTES_MAX: usize = 128 * 1024;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct Evidence {
+    /// The reported message. Absent if the evidence was erased.
     message: MessageCopy,
-    /// The messages before it, oldest first.
+    /// The preceding messages, oldest first.
     context: Vec<MessageCopy>,
+    /// The reporter's note.
     #[serde(skip_serializing_if = "Option::is_none")]
     note: Option<String>,
 }
 
+/// A copy of a message, kept as evidence.
 #[derive(Clone, Debug, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 struct MessageCopy {
     seq: u64,
     sender: UserId,
     ts_ms: u64,
-    /// Empty when no server can read it.
+    /// The text. Empty if the server cannot read it.
     body: String,
     #[serde(skip_serializing_if = "Option::is_none")]
     reply_to: Option<u64>,
@@ -32,10 +37,10 @@ struct MessageCopy {
     thread: Option<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     mentions: Vec<UserId>,
-    /// As text: it may be nested deeper than a parser follows.
+    /// The message's `meta` as JSON text, because it may be nested too deeply for a parser.
     #[serde(skip_serializing_if = "Option::is_none")]
     meta_json: Option<String>,
-    /// The files themselves are not copied.
+    /// The ids of the attachments. The files themselves are not copied.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     media_ids: Vec<String>,
 }

@@ -17,12 +17,21 @@ const DAY_MS: u64 = 24 * 3_600_000;
 /// In the reporter's own table.
 const RECENT_KEY: &str = "moderation/reports";
 
+/// Request body of `POST /v1/reports`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub(crate) struct CreateReport {
+    #[cfg_attr(feature = "schema", schemars(with = "wire::ConversationId"))]
     conversation_id: String,
+    /// The `seq` of the reported message.
+    #[cfg_attr(feature = "schema", schemars(range(min = 1)))]
     seq: u64,
+    /// The reason: one line of at most 256 bytes.
+    #[cfg_attr(feature = "schema", schemars(length(min = 1, max = 256)))]
     reason: String,
+    /// Further details for the moderators.
+    #[cfg_attr(feature = "schema", schemars(length(max = NOTE_BYTES)))]
     note: Option<String>,
 }
 

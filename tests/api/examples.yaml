@@ -1,0 +1,231 @@
+# Examples of the API types, by schema name. They are copied into the generated schemas.
+AckPayload:
+  - {message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa, seq: 42, ver: 45, epoch: 3, ts_ms: 1767225600123, durability: multi-region, duplicate: false}
+AddedPayload:
+  - {user_id: dave, role: member}
+AttachmentPayload:
+  - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, name: lamp.jpg, content_type: image/jpeg, bytes: 48213, width: 800, height: 600}
+AuditEntry:
+  - {ts_ms: 1767225600000, by: ada, action: user.reinstate, detail: {user_id: mal}}
+AuditPage:
+  - {entries: [], next: null}
+BehindPayload:
+  - {from_seq: 43, to_seq: 61}
+BlockedPayload:
+  - {user_id: mallory, blocked: true}
+BlocksResponse:
+  - {user_ids: [mallory]}
+Bot:
+  - {user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123}
+BotList:
+  - {bots: [{user_id: 'bot:55ccc0756b6b64e8', name: Echo, created_by: alice, created_ms: 1767225600123}]}
+ChangeMembers:
+  - {add: [dave], remove: [bob], roles: {carol: admin}}
+ChangeSettings:
+  - {topic: who lights the lamp, post_policy: admins}
+ChangesResponse:
+  - {changes: [], ver: 5, has_more: false}
+ClassifierCondition:
+  - {kind: classifier, url: 'https://ml.example.org/score', threshold: 0.9}
+ClientEnvelope:
+  - {id: '7', type: ping}
+ConfigResponse:
+  - {region: eu-west, edges: [{region: eu-west, url: 'https://eu.chat.example'}], dev_login: false, issuers: [], features: [edits, reactions, typing, receipts, threads, pins, invites, profiles, blocks, presence, resume, channels]}
+ConversationId:
+  - cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6
+ConversationSettingsPayload:
+  - {muted_until_ms: 1767312000000, notify: mentions, archived: false, pinned: true}
+CreateGroup:
+  - {name: lighthouse keepers, members: [bob, carol], kind: group, home_region: us-east, durability: multi-region}
+CreateInvite:
+  - {max_uses: 5, ttl_s: 86400}
+CreateMedia:
+  - {name: lamp.jpg, content_type: image/jpeg, bytes: 48213}
+CreateReport:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, reason: harassment}
+CreateSubscription:
+  - {url: 'https://bot.example/events', events: [message.new]}
+DeadLetter:
+  - {conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}
+DeadLetterList:
+  - {dead_letters: [{conversation_id: cnv_daaacaabaabsnmvetfo2ennx3aznrgopi4bcw, from_ver: 7, to_ver: 9, failed_ms: 1767312000123, status: 500, error: status}]}
+DeletePayload:
+  - {seq: 42}
+DeletedPayload:
+  - {seq: 42, ver: 47, epoch: 3, sender: alice, ts_ms: 1767225620000}
+DevTokenRequest:
+  - {user: alice, tenant: demo}
+DevTokenResponse:
+  - {token: eyJhbGciOiJFZERTQSJ9.eyJzdWIiOiJhbGljZSJ9.c2ln, expires_at_ms: 1767229200000}
+DeviceReceipt:
+  - {device_id: phone-1, delivered_seq: 41}
+DeviceView:
+  - {device_id: phone-1, last_seen_ms: 1760000000000, region: eu-west}
+DevicesResponse:
+  - {devices: [{device_id: phone-1, last_seen_ms: 1760000000000, region: eu-west}]}
+EdgeEntry:
+  - {region: eu-west, url: 'https://eu.chat.example'}
+EditMessage:
+  - {client_msg_id: b-4, body: Ship passed the cape at dawn.}
+EditPayload:
+  - {seq: 42, body: The lamp is lit again.}
+EditedPayload:
+  - {seq: 42, ver: 46, epoch: 3, sender: alice, ts_ms: 1767225610000, body: The lamp is lit again.}
+Envelope:
+  - {type: pong, re: '7', payload: {server_time_ms: 1767225600123}}
+ErrorPayload:
+  - {code: not_a_member, message: you are not a member of this conversation}
+GoawayPayload:
+  - {reconnect_after_ms: 1500, alternatives: ['http://127.0.0.1:8081'], reason: draining}
+GroupPayload:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, head_seq: 42, member_count: 2, members: [{user_id: alice, role: owner, joined_seq: 1}, {user_id: bob, role: member, joined_seq: 1}], topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+Hello:
+  - {session_id: ses_1, user_id: alice, tenant: demo, device_id: phone-1, region: eu-west, edge: r1/edge/1, server_time_ms: 1767225600000, heartbeat_ms: 20000, resume: rsm_7kq2, limits: {frame_bytes: 65536, body_bytes: 16384}}
+HelloLimits:
+  - {frame_bytes: 65536, body_bytes: 16384}
+HistoryResponse:
+  - {messages: [], head_seq: 0, ver: 1, has_more: false}
+Hook:
+  - {hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}
+HookList:
+  - {hooks: [{hook_id: fe71e094a1c22f66, user_id: 'hook:fe71e094a1c22f66', name: CI, created_by: alice, created_ms: 1767225600123}]}
+InboxEntry:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, head_seq: 42, read_seq: 40, unread: 2, last_ts_ms: 1767225600123, mentions: 1, last: {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}, settings: {muted_until_ms: null, notify: all, archived: false, pinned: true}}
+InboxResponse:
+  - {conversations: [], next: null}
+InviteResponse:
+  - {code: inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, url: 'http://127.0.0.1:8080/v1/invites/inv_ceaacaacaabqaaicamcakbqhbaequcymbuha6', expires_at_ms: 1767312000000}
+IssuerEntry:
+  - {name: acme, issuer: 'https://id.acme.example', client_id: hearth-web, scopes: [openid], resource: 'https://chat.example'}
+JoinedPayload:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, kind: group, name: lighthouse keepers, zone: global, home_region: us-east, acting_region: us-east, durability: multi-region, epoch: 3, ver: 44, head_seq: 42, member_count: 3, role: member, joined_seq: 43, topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+LastEntry:
+  - {seq: 42, sender: bob, preview: 'Fog from the west, @alice', ts_ms: 1767225600123}
+LeftPayload:
+  - {ver: 44, epoch: 3, by: alice}
+LimitsResponse:
+  - {sends_per_second: 20, sends_burst: 60, conversations_per_minute: 5, conversations_burst: 50, members_added_per_hour: 10000, requests_per_minute: 600, frames_per_second: 50, sessions_per_device_type: 10, conversations_per_user: 10000, group_members: 10000, members_per_change: 1000, frame_bytes: 65536, body_bytes: 16384, http_body_bytes: 262144}
+LinksCondition:
+  - {kind: links, allow: [example.org]}
+MePayload:
+  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch, settings: {read_receipts: true, show_last_seen: false, push_preview: sender}}
+MediaPayload:
+  - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, state: scanning, name: lamp.jpg, content_type: image/jpeg, bytes: 48213}
+MemberPayload:
+  - {user_id: alice, role: owner, joined_seq: 1}
+MessageContent:
+  - {body: The lamp is lit., reply_to: 41, mentions: [bob], meta: {mood: calm}}
+MessageCopy:
+  - {seq: 7, sender: mal, ts_ms: 1767225600000, body: free money}
+MessagePayload:
+  - {message_id: msg_4nqhvh6bgzr6kzv2e5nqc6x3aa, seq: 42, ver: 45, epoch: 3, sender: alice, device_id: phone-1, ts_ms: 1767225600123, body: The lamp is lit., mentions: [bob]}
+Named:
+  - {name: CI}
+OpenConversation:
+  - {kind: direct, user_id: bob}
+PatchConversationSettings:
+  - {pinned: true}
+PatchMe:
+  - {display_name: Alice Moreau, status_text: null}
+PatchUserSettings:
+  - {show_last_seen: false}
+PollResponse:
+  - {events: [], cursor: gq3kZ7i4G6m2B5d7}
+PongPayload:
+  - {server_time_ms: 1767225600123}
+PostMessage:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, client_msg_id: a-1, body: The lamp is lit., mentions: [bob], meta: {mood: calm}}
+PresencePayload:
+  - {user_id: bob, state: away}
+  - {user_id: bob, state: offline, last_seen_ms: 1767225640000}
+PresenceSetPayload:
+  - {state: invisible}
+PresenceWatchPayload:
+  - {user_ids: [bob, cid]}
+Problem:
+  - {type: 'about:blank', title: Wrong zone, status: 421, code: wrong_zone, detail: this edge may not serve the tenant's zone, alternatives: ['http://127.0.0.1:8081']}
+RateCondition:
+  - {kind: rate, messages: 20, window_s: 10}
+ReactPayload:
+  - {seq: 42, emoji: 👍, active: true}
+ReactionEntry:
+  - {emoji: 👍, count: 2, me: true}
+ReactionPayload:
+  - {seq: 42, ver: 48, epoch: 3, sender: bob, ts_ms: 1767225630000, emoji: 👍, active: true, count: 2}
+ReceiptPayload:
+  - {user_id: bob, kind: read, seq: 42}
+ReceiptSendPayload:
+  - {kind: read, seq: 42}
+ReceiptsEntry:
+  - {user_id: bob, read_seq: 40, delivered_seq: 41, devices: [{device_id: phone-1, delivered_seq: 41}]}
+ReceiptsResponse:
+  - {members: [], read_count: 0}
+RenewTokenPayload:
+  - {token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl}
+ReportCreated:
+  - {report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f}
+ReportDecision:
+  - {action: dismiss, by: ada, ts_ms: 1767225600000}
+ReportPage:
+  - {reports: [], next: null}
+ReportView:
+  - {report_id: 0-fe5a1c2b3d4e9f86d081884c7d659a2f, state: open, conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 7, sender: mal, reporter: ann, reason: spam, ts_ms: 1767225600000, actions: []}
+ResolveReport:
+  - {action: suspend_user, reason: threats, duration_s: 86400}
+ResumePayload:
+  - {ticket: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, after: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40}}
+Rule:
+  - {name: scams, action: hold, when: {kind: words, words: [free money]}}
+RuleList:
+  - {rules: []}
+SearchHit:
+  - {conversation_id: cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6, seq: 42, sender: bob, ts_ms: 1767225600123, snippet: Fog from the west, highlights: [[0, 3]]}
+SearchResponse:
+  - {hits: [], next: null, complete: true}
+SettingsPayload:
+  - {topic: who lights the lamp, avatar_media_id: null, post_policy: all, join_policy: invite, pins: [7]}
+StreamTokenRequest:
+  - {device_id: phone-1}
+StreamTokenResponse:
+  - {token: eyJhbGciOiJFZERTQSJ9.e30.c2lnbmF0dXJl, expires_at_ms: 1767225660000, url: 'ws://127.0.0.1:8080/v1/stream'}
+Subscription:
+  - {subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123}
+SubscriptionList:
+  - {subscriptions: [{subscription_id: sub_5d0c7a91e3b24f6a8c1d9e07, url: 'https://bot.example/events', events: [message.new], conversation_id: null, state: active, created_by: alice, created_ms: 1767225600123}]}
+SubscriptionTest:
+  - {delivered: true, status: 204, error: null}
+SuspendUser:
+  - {reason: spam}
+Suspension:
+  - {user_id: mal, reason: spam, by: ada, ts_ms: 1767225600000}
+SuspensionList:
+  - {suspensions: []}
+SyncDonePayload:
+  - {heads: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 42}, vers: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 47}}
+SyncPayload:
+  - {after: {cnv_ceaacaacaabqaaicamcakbqhbaequcymbuha6: 40}}
+SyncResetPayload:
+  - {head_seq: 9042, ver: 9977}
+TokenRenewedPayload:
+  - {expires_at_ms: 1767229200000}
+TypingPayload:
+  - {user_id: bob, state: start, expires_ms: 6000}
+TypingSendPayload:
+  - {state: start}
+UpdatedPayload:
+  - {ver: 46, epoch: 3, by: alice, name: lamp keepers, post_policy: admins}
+  - {ver: 44, epoch: 3, by: alice, added: [{user_id: dave, role: member}], removed: [bob], roles: {carol: admin}, member_count: 3}
+Upload:
+  - {method: PUT, url: 'https://edge.example.org/v1/blobs/TICKET', headers: {}, expires_at_ms: 1767225900000}
+UploadPart:
+  - {offset: 0, bytes: 8388608, url: 'https://edge.example.org/v1/blobs/TICKET', uploaded: false}
+UploadResponse:
+  - {media_id: med_0001514c7be1a09d44c2f6e83b5d1907, upload: {method: PUT, url: 'https://edge.example.org/v1/blobs/TICKET', headers: {}, expires_at_ms: 1767225900000}}
+UserPayload:
+  - {user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}
+UserSettingsPayload:
+  - {read_receipts: true, show_last_seen: false, push_preview: sender}
+UsersResponse:
+  - {users: [{user_id: alice, display_name: Alice Moreau, avatar_media_id: null, status_text: On watch}]}
+WordsCondition:
+  - {kind: words, words: [scam*]}
