@@ -5,6 +5,7 @@ use wire::client::event::MessagePayload;
 
 use super::amend::ask;
 use super::*;
+use crate::redact::without_content;
 
 fn post(name: &str, body: &str) -> Command {
     MeshCommand::Post(draft(name, body)).into()
