@@ -9,7 +9,6 @@ use serde_json::value::RawValue;
 use super::content::{MessageContent, with_content};
 use super::event::{ReceiptKind, TypingState};
 pub use super::presence::{PresenceChoice, PresenceSetPayload, PresenceWatchPayload};
-use super::print::{Out, bare, print};
 use crate::code::ErrorCode;
 use crate::command::{Amendment, Draft};
 use crate::ids::{ClientMsgId, ConversationId, UserId};
@@ -201,7 +200,7 @@ pub struct ReceiptSendPayload {
 }
 
 impl SyncPayload {
-    fn of(after: &BTreeMap<ConversationId, SyncAfter>) -> Self {
+    pub(super) fn of(after: &BTreeMap<ConversationId, SyncAfter>) -> Self {
         let mut payload = Self::default();
         for (id, after) in after {
             match after {
@@ -301,81 +300,6 @@ impl Request {
                 client_msg_id: raw.client_msg_id.as_deref().map(short),
             }
         })
-    }
-
-    /// Serializes the frame as the SDK sends it.
-    #[must_use]
-    pub fn to_json(&self) -> String {
-        let id = self.id.as_deref();
-        match &self.body {
-            RequestBody::Send { conversation, draft } => print(&Out {
-                id,
-                r#type: "message.send",
-                conversation_id: Some(*conversation),
-                client_msg_id: Some(&draft.client_msg_id),
-                payload: MessageContent::of(draft),
-            }),
-            RequestBody::Amend { conversation, client_msg_id, seq, amendment } => {
-                let (conversation_id, client_msg_id) = (Some(*conversation), Some(client_msg_id));
-                let seq = *seq;
-                match amendment {
-                    Amendment::Edit(draft) => print(&Out {
-                        id,
-                        r#type: "message.edit",
-                        conversation_id,
-                        client_msg_id,
-                        payload: EditPayload { seq, content: MessageContent::of(draft) },
-                    }),
-                    Amendment::Delete => print(&Out {
-                        id,
-                        r#type: "message.delete",
-                        conversation_id,
-                        client_msg_id,
-                        payload: DeletePayload { seq },
-                    }),
-                    Amendment::React { emoji, active } => print(&Out {
-                        id,
-                        r#type: "reaction.set",
-                        conversation_id,
-                        client_msg_id,
-                        payload: ReactPayload { seq, emoji: emoji.to_string(), active: *active },
-                    }),
-                }
-            }
-            RequestBody::Typing { conversation, active } => print(&Out {
-                id,
-                r#type: "typing.send",
-                conversation_id: Some(*conversation),
-                client_msg_id: None,
-                payload: TypingSendPayload { state: TypingState::of(*active) },
-            }),
-            RequestBody::Receipt { conversation, kind, seq } => print(&Out {
-                id,
-                r#type: "receipt.send",
-                conversation_id: Some(*conversation),
-                client_msg_id: None,
-                payload: ReceiptSendPayload { kind: *kind, seq: *seq },
-            }),
-            RequestBody::SetPresence(state) => {
-                bare(id, "presence.set", PresenceSetPayload { state: *state })
-            }
-            RequestBody::WatchPresence(users) => {
-                bare(id, "presence.watch", PresenceWatchPayload::of(users))
-            }
-            RequestBody::UnwatchPresence(users) => {
-                bare(id, "presence.unwatch", PresenceWatchPayload::of(users))
-            }
-            RequestBody::Sync { after } => bare(id, "sync", SyncPayload::of(after)),
-            RequestBody::Resume { ticket, after } => {
-                let SyncPayload { after, after_ver } = SyncPayload::of(after);
-                let ticket = ticket.clone();
-                bare(id, "resume", ResumePayload { ticket, after, after_ver })
-            }
-            RequestBody::RenewToken { token } => {
-                bare(id, "token.renew", RenewTokenPayload { token: token.clone() })
-            }
-            RequestBody::Ping => bare(id, "ping", serde_json::Map::new()),
-        }
     }
 }
 
