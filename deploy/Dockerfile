@@ -1,4 +1,5 @@
-# The program alone, for machines that run containers.  docker build -f deploy/Dockerfile -t hearth .
+# Builds an image that contains only the hearth binary.
+# Usage: docker build -f deploy/Dockerfile -t hearth .
 FROM rust:1.92-bookworm AS build
 WORKDIR /hearth
 COPY . .

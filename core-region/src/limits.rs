@@ -1,100 +1,80 @@
-//! Every bound of a core, with what happens when it is reached.
+//! Resource limits and timing parameters of a core.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
 use conversation::shard::{ClockError, Timing};
 
-/// The bounds of one core. The defaults suit a machine that does nothing else.
-#[derive(Clone, Debug)]
-pub struct Limits {
-    /// Requests of all streams that wait for a shard's owner task. Full: the streams are not read,
-    /// so the mesh pushes back.
-    pub inputs_per_shard: usize,
-    /// Requests of a shard that wait for their turn while the owner task has no room. Full: the
-    /// user with the most loses the last one, `overloaded`.
-    pub backlog_per_shard: usize,
-    /// The same in bytes.
-    pub backlog_bytes_per_shard: usize,
-    /// Requests of one stream without an answer. Full: that stream is not read.
-    pub outstanding_per_stream: usize,
-    /// Encoded deliveries that wait to leave on one stream, bytes. Full: the watch is dropped as
-    /// lagged.
-    pub feed_bytes_per_stream: usize,
-    /// Requests of a shard that wait in their conversations' queues. Full: as `inputs_per_shard`.
-    pub gated_per_shard: usize,
-    /// Conversations of a shard that are read from the store at once. Full: the others wait.
-    pub loads_at_once: usize,
-    /// Conversations of a shard kept in memory. Full: the longest unused one that is projected is
-    /// dropped.
-    pub conversations_cached: usize,
-    /// What these may take, an upper estimate, bytes. Full: as `conversations_cached`.
-    pub cached_bytes_per_shard: usize,
-    /// Frames of a shard on their way to the log. Full: commands wait, and the next frame is
-    /// larger.
-    pub frames_in_flight: usize,
-    /// Changes of a shard that are decided and not projected. Full: commits wait for the projector.
-    /// Never more than a conversation's dedupe memory, so that what memory forgets is in the store.
-    pub changes_unprojected: usize,
-    /// Frames of a shard that are projected at once.
-    pub projections_at_once: usize,
-    /// History pages and the like that one shard reads at once; 16 times as many wait. Full:
-    /// `overloaded`.
-    pub reads_at_once: usize,
-    /// Live deliveries kept for one watch while its past is replayed. Full: it is dropped as
-    /// lagged.
-    pub deliveries_behind_replay: usize,
-    /// Frames of a shard that one consumer works on at once. Full: it takes no more, and lags.
-    pub consumer_frames_open: usize,
-    /// At least this often the checkpoint follows the projections.
-    pub checkpoint_every: Duration,
-    /// At least this often the committed mark follows the commits.
-    pub committed_every: Duration,
-    /// An owner without commits reads the fence this often, so that it learns of its end.
-    pub idle_fence_every: Duration,
-    /// How long a stream waits while its shard is being claimed, before it is sent away.
-    pub hold_while_claiming: Duration,
-    /// How long a stream waits for a shard that this core does not serve: its edge may have heard
-    /// first.
-    pub hold_while_elsewhere: Duration,
-    /// Longest pause between two failed claims.
-    pub backoff_max: Duration,
-    /// How long the timed lease of a core holds. The same for all cores of a zone.
-    pub lease: Timing,
-}
+const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
 
-/// A core that is cut off from its zone acknowledges no longer than this, and a takeover waits as
-/// long. Clock rates may differ by 1 %, far more than quartz ever does.
+/// A core that is partitioned from its zone stops acknowledging within this time, and a takeover
+/// waits as long. Clock rates may differ by 1 %, far more than quartz oscillators do.
 const LEASE: Duration = Duration::from_secs(5);
 const MARGIN: Duration = Duration::from_millis(100);
 const CLOCKS: ClockError =
     ClockError { rate_ppm_max: 10_000, granularity: Duration::from_millis(1) };
 
-impl Default for Limits {
-    fn default() -> Self {
-        Self {
-            inputs_per_shard: 1_024,
-            backlog_per_shard: 8_192,
-            backlog_bytes_per_shard: 32 * 1024 * 1024,
-            outstanding_per_stream: 4_096,
-            feed_bytes_per_stream: 8 * 1024 * 1024,
-            gated_per_shard: 4_096,
-            loads_at_once: 128,
-            conversations_cached: 50_000,
-            cached_bytes_per_shard: 256 * 1024 * 1024,
-            frames_in_flight: 16,
-            changes_unprojected: 4_096,
-            projections_at_once: 64,
-            reads_at_once: 64,
-            deliveries_behind_replay: 4_096,
-            consumer_frames_open: consumer::runner::FRAMES_OPEN_DEFAULT,
-            checkpoint_every: Duration::from_millis(500),
-            committed_every: Duration::from_millis(200),
-            idle_fence_every: Duration::from_secs(1),
-            hold_while_claiming: Duration::from_secs(5),
-            hold_while_elsewhere: Duration::from_millis(300),
-            backoff_max: Duration::from_secs(3),
-            lease: Timing::new(LEASE, MARGIN, CLOCKS)
-                .expect("the margin is larger than the clock error"),
-        }
+config::section! {
+    /// Resource limits of a core. The defaults assume a dedicated machine.
+    #[derive(Clone, Debug)]
+    pub struct Limits: Default {
+        /// Maximum number of requests queued for one shard. At the limit, the core stops reading from
+        /// the shard's streams.
+        inputs_per_shard: usize = default("1024") in COUNT,
+        /// Maximum number of outstanding requests per stream. At the limit, the core stops reading
+        /// from that stream.
+        outstanding_per_stream: usize = default("4096") in COUNT,
+        /// Maximum size of the feed data queued for one stream. On overflow, the subscription is
+        /// dropped as lagged.
+        feed_bytes_per_stream: usize = default("8388608") in COUNT,
+        /// Maximum number of conversations that a shard loads from the store concurrently.
+        loads_at_once: usize = default("128") in COUNT,
+        /// Maximum number of conversations that a shard keeps in memory. At the limit, the least
+        /// recently used one that is fully projected is evicted.
+        conversations_cached: usize = default("50000") in COUNT,
+        /// Maximum estimated size of those conversations, including their deduplication state.
+        cached_bytes_per_shard: usize = default("268435456") in COUNT,
+        /// Maximum number of concurrent log appends per shard. At the limit, commands wait and are
+        /// batched into a larger frame.
+        frames_in_flight: usize = default("16") in 1..=1024,
+        /// Maximum number of frames that a shard projects concurrently.
+        projections_at_once: usize = default("64") in COUNT,
+        /// Maximum number of concurrent reads, such as history pages, per shard. Up to 16 times as
+        /// many wait; further reads fail with `overloaded`.
+        reads_at_once: usize = default("64") in COUNT,
+        /// Maximum backoff after a failed attempt to claim a shard.
+        backoff_max as "claim_backoff_max_ms": Duration = default("3000") in 100..=60_000 => Duration::from_millis,
+    }
+    internal {
+        /// Maximum number of requests in a shard's fair queue while the owner task is busy. On
+        /// overflow, the newest request of the user with the most fails with `overloaded`.
+        backlog_per_shard: usize = 8_192,
+        /// Maximum size of those requests.
+        backlog_bytes_per_shard: usize = 32 * 1024 * 1024,
+        /// Maximum number of requests in the per-conversation queues of a shard. At the limit, the
+        /// core stops reading from the shard's streams.
+        gated_per_shard: usize = 4_096,
+        /// Maximum number of decided but unprojected changes per shard. At the limit, commits wait
+        /// for the projector. Must not exceed a conversation's deduplication memory, so that any
+        /// entry evicted from it is already in the store.
+        changes_unprojected: usize = 4_096,
+        /// Maximum number of live deliveries buffered for a subscription while its history is
+        /// replayed. On overflow, the subscription is dropped as lagged.
+        deliveries_behind_replay: usize = 4_096,
+        /// Maximum number of frames per shard that one consumer processes concurrently.
+        consumer_frames_open: usize = consumer::runner::FRAMES_OPEN_DEFAULT,
+        /// Maximum interval at which the checkpoint advances to the projected position.
+        checkpoint_every: Duration = Duration::from_millis(500),
+        /// Maximum interval at which the committed mark advances.
+        committed_every: Duration = Duration::from_millis(200),
+        /// Interval at which an idle owner reads the fence to detect that it has been replaced.
+        idle_fence_every: Duration = Duration::from_secs(1),
+        /// How long a stream waits for a shard that is being claimed before it is turned away.
+        hold_while_claiming: Duration = Duration::from_secs(5),
+        /// How long a stream waits for a shard that this core does not serve. The edge may have
+        /// learned of a placement change first.
+        hold_while_elsewhere: Duration = Duration::from_millis(300),
+        /// Timing of the lease. Must be the same on all cores of a zone.
+        lease: Timing = Timing::new(LEASE, MARGIN, CLOCKS).expect("the margin exceeds the clock error"),
     }
 }

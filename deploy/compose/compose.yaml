@@ -1,13 +1,14 @@
-# A mesh of three regions over ScyllaDB of three datacenters, on one machine with docker:
+# Runs a three-region mesh on a three-datacenter ScyllaDB cluster, all on one Docker host:
 #
 #   docker compose -f deploy/compose/compose.yaml up --build
 #   docker compose -f deploy/compose/compose.yaml run --rm admin token --user ann
 #
-# The edges answer at 127.0.0.1:8081, 8082 and 8083. Then kill a region and watch nothing get lost:
+# The edges listen on 127.0.0.1:8081, 8082 and 8083. To see that no acknowledged message is lost, kill a region:
 #
 #   docker compose -f deploy/compose/compose.yaml kill eu-west-store eu-west-core-1 eu-west-core-2 eu-west-edge
 #
-# Not for people: one server in each datacenter, all on one disk, and dev.pem speaks for every user. See docs/operations.md.
+# Do not use this in production: each datacenter has one server, all share one disk, and dev.pem can impersonate any user.
+# See docs/guides/deploy.md.
 name: hearth
 
 x-node: &node
@@ -37,11 +38,11 @@ x-store: &store
 
 x-redis: &redis
   image: redis:7
-  # What the edges of a region share; nothing to keep.
+  # Holds only transient state that a region's edges share, so persistence is off.
   command: ["redis-server", "--save", "", "--appendonly", "no", "--maxmemory", "128mb", "--maxmemory-policy", "volatile-ttl"]
 
 services:
-  # Authority, certificates, keys, configs; once.
+  # Creates the CA, certificates, keys and configuration files on the first run.
   prepare:
     image: hearth
     build: { context: ../.., dockerfile: deploy/Dockerfile }
@@ -52,7 +53,7 @@ services:
       - ./prepare.sh:/prepare.sh:ro
       - ../../topology/worlds/three-regions.toml:/world.toml:ro
 
-  # Keyspaces and tables; again after changes of the world.
+  # Creates keyspaces and tables. Run it again after changing the world file.
   schema:
     image: hearth
     command: ["admin", "schema", "apply", "--config", "/config/eu-west-core-1/config.toml"]
@@ -63,7 +64,7 @@ services:
       us-east-store: { condition: service_healthy }
       ap-south-store: { condition: service_healthy }
 
-  # The other commands: docker compose run --rm admin …
+  # Runs any other hearth command: docker compose run --rm admin …
   admin:
     image: hearth
     profiles: [by-hand]
@@ -80,7 +81,7 @@ services:
       - --smp=1
       - --memory=1G
       - --overprovisioned=1
-      # An acknowledged message is on disk.
+      # Sync to disk before acknowledging a write.
       - --commitlog-sync=batch
     volumes: [eu-west-data:/var/lib/scylla]
 
@@ -110,10 +111,10 @@ services:
       - --smp=1
       - --memory=1G
       - --overprovisioned=1
-      # An acknowledged message is on disk.
+      # Sync to disk before acknowledging a write.
       - --commitlog-sync=batch
     volumes: [us-east-data:/var/lib/scylla]
-    # One joins after the other.
+    # Servers must join the cluster one at a time.
     depends_on:
       eu-west-store: { condition: service_healthy }
 
@@ -143,10 +144,10 @@ services:
       - --smp=1
       - --memory=1G
       - --overprovisioned=1
-      # An acknowledged message is on disk.
+      # Sync to disk before acknowledging a write.
       - --commitlog-sync=batch
     volumes: [ap-south-data:/var/lib/scylla]
-    # One joins after the other.
+    # Servers must join the cluster one at a time.
     depends_on:
       us-east-store: { condition: service_healthy }
 

@@ -1,6 +1,6 @@
 #!/bin/sh
-# Writes what the nodes of compose.yaml need into a folder: the authority, certificates, keys, nodes.toml, and each node's config.
-# What is there already stays. An operator does the same by hand, node by node: docs/operations.md.
+# Creates the files that the nodes in compose.yaml need: the CA, certificates, keys, nodes.toml and each node's configuration.
+# Existing certificates and keys are kept. docs/guides/deploy.md describes the same steps for a real deployment.
 #
 #   prepare.sh FOLDER WORLD
 set -eu
@@ -21,22 +21,22 @@ node() { # region role name host
     printf 'node = "%s/%s/%s"\nworld = "../world.toml"\nnodes = "../nodes.toml"\n' "$1" "$2" "$3" > "$home/config.toml"
 }
 
-datacenter() { # region: its datacenter, and the server in it, are called after it
+datacenter() { # region port; the datacenter and its server are named after the region
     for n in 1 2; do
         node "$1" core "$n" "$1-core-$n"
         cat >> "$1-core-$n/config.toml" <<END
 [store]
 contact_points = ["$1-store:9042"]
 datacenters = { eu-west = "eu-west", us-east = "us-east", ap-south = "ap-south" }
-# One server in each datacenter: enough to see it work. Three, with copies = 3, for people.
+# One server per datacenter is enough for a demo. In production, use three and set copies = 3.
 copies = 1
 wait_seconds = 300
 END
     done
     node "$1" edge 1 "$1-edge"
-    # As the one who runs docker reaches it.
+    # The edge's URL as seen from the Docker host.
     printf 'url = "http://127.0.0.1:%s"\n' "$2" >> nodes.toml
-    # dev_tokens: `hearth token` speaks for any user. Leave it out where people are, and name their identity provider in the world.
+    # With dev_tokens, `hearth token` can impersonate any user. In production, remove it and add an identity provider to the world.
     printf '[auth]\nkeys = "../keys"\ndev_tokens = true\n' >> "$1-edge-1/config.toml"
     printf '[redis]\nzones = { global = ["%s-redis:6379"] }\n' "$1" >> "$1-edge-1/config.toml"
 }

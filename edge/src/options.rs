@@ -1,121 +1,103 @@
-//! The limits of an edge.
+//! Resource limits and timeouts of an edge.
 
+use std::ops::RangeInclusive;
 use std::time::Duration;
 
-/// Every bound of an edge, with what happens when it is reached.
-#[derive(Clone, Debug)]
-pub struct Limits {
-    /// Sessions at once. Full: 503 `overloaded`.
-    pub sessions: usize,
-    /// Sessions between upgrade and `hello`; fewer while the edge is late with its work. Full: 503
-    /// `overloaded`, with a slot to come again.
-    pub starting: usize,
-    /// HTTP connections at once (a session is none). Full: a new one takes the place of one without
-    /// a good token, the oldest first, and else of the one that is idle for the longest. While all
-    /// of them wait for answers, none is accepted, and the kernel's backlog fills.
-    pub http_connections: usize,
-    /// Connections and sessions of one address (IPv4, or the /64 of IPv6). Full: a new one is
-    /// closed.
-    pub connections_per_address: usize,
-    /// New connections of one address in a minute that show no good token. Full: some of the next
-    /// are answered 429 `rate_limited`, the others closed.
-    pub strangers_per_minute: usize,
-    /// Whether connections from this machine count for their address.
-    pub count_loopback: bool,
-    /// A TLS handshake comes within this time, and so does the head of a request, longer by what
-    /// [`Limits::http_bytes_per_second_min`] grants. Late: the connection is closed.
-    pub http_head: Duration,
-    /// The longest pause in a body; the body has as much time as a head has. Late: 400
-    /// `bad_request`.
-    pub http_read: Duration,
-    /// What a head or a body must come with on average, after the first pause.
-    pub http_bytes_per_second_min: u32,
-    /// A client that takes nothing of an answer for so long is cut off.
-    pub http_write: Duration,
-    /// A connection without a request for so long is closed. Longer than proxies keep theirs.
-    pub http_idle: Duration,
-    /// Requests that a client sends without waiting for answers. Full: the connection is closed
-    /// after this many answers; over HTTP/2, more are refused until one is answered.
-    pub http_pipelined: u32,
-    /// Requests of one shard without an answer. Full: `overloaded`.
-    pub requests_per_shard: usize,
-    /// Frames of one session without an answer. Full: the session is not read, so TCP pushes back.
-    pub requests_per_session: usize,
-    /// Events that wait for one session. Full: the session is `behind` in that conversation and is
-    /// caught up from history.
-    pub outbox_events: usize,
-    /// As above, bytes.
-    pub outbox_bytes: usize,
-    /// Events that wait for all sessions, bytes; a user may have a sixteenth of what is free. Full:
-    /// as above, for those with the most first.
-    pub outbox_memory_bytes: usize,
-    /// Pages of history that wait for their readers, bytes in all; a user may have a sixteenth of
-    /// it. Full: the next page is asked for when there is room, and over HTTP, after
-    /// [`Limits::page_wait`], 503 `overloaded`.
-    pub page_memory_bytes: usize,
-    /// See [`Limits::page_memory_bytes`].
-    pub page_wait: Duration,
-    /// How long a request waits for its home, across takeovers. Late: `home_unavailable`.
-    pub home_deadline: Duration,
-    /// How long `hello` waits for the homes of the user's conversations. Late: they are attached
-    /// when they answer.
-    pub hello_wait: Duration,
-    /// Events wait so long after `hello` for the client's first frame: it may be a `sync`, whose
-    /// answer goes first.
-    pub settle: Duration,
-    /// A ping goes out so often; a client silent for twice as long is closed with 4008.
-    pub heartbeat: Duration,
-    /// A client that reads nothing for so long, while something waits for it, is closed with 4030.
-    pub stall: Duration,
-    /// A client that stays `behind` for so long is closed with 4030.
-    pub behind: Duration,
-    /// Bad frames within [`Limits::abuse_window`] after which a session is closed with 1008.
-    pub bad_frames: u32,
-    /// See [`Limits::bad_frames`].
-    pub abuse_window: Duration,
-    /// A conversation without sessions is watched so much longer: people reconnect.
-    pub linger: Duration,
-    /// Longest life of a session, whatever its token says. Over: closed with 4001.
-    pub session: Duration,
-    /// Lifetime of a stream token; at most 60 s.
-    pub stream_token: Duration,
-}
+const COUNT: RangeInclusive<u32> = 1..=u32::MAX;
+const MEMORY: RangeInclusive<u32> = 16 * 1024 * 1024..=u32::MAX;
+const SECONDS: RangeInclusive<u32> = 1..=3_600;
+const MILLIS: RangeInclusive<u32> = 0..=3_600_000;
 
-impl Default for Limits {
-    fn default() -> Self {
-        let seconds = Duration::from_secs;
-        Self {
-            sessions: 200_000,
-            starting: 4_096,
-            http_connections: 8_192,
-            connections_per_address: 2_048,
-            strangers_per_minute: 100,
-            count_loopback: true,
-            http_head: seconds(10),
-            http_read: seconds(15),
-            http_bytes_per_second_min: 200,
-            http_write: seconds(15),
-            http_idle: seconds(75),
-            http_pipelined: 32,
-            requests_per_shard: 8_192,
-            requests_per_session: 64,
-            outbox_events: 256,
-            outbox_bytes: 256 * 1024,
-            outbox_memory_bytes: 256 * 1024 * 1024,
-            page_memory_bytes: 256 * 1024 * 1024,
-            page_wait: seconds(5),
-            home_deadline: seconds(30),
-            hello_wait: seconds(3),
-            settle: Duration::from_millis(250),
-            heartbeat: seconds(20),
-            stall: seconds(30),
-            behind: seconds(120),
-            bad_frames: 20,
-            abuse_window: seconds(10),
-            linger: seconds(15),
-            session: seconds(24 * 3_600),
-            stream_token: seconds(60),
-        }
+config::section! {
+    /// Resource limits and timeouts of an edge. The defaults assume a dedicated machine.
+    #[derive(Clone, Debug)]
+    pub struct Limits: Default {
+        /// Maximum number of concurrent sessions. Further sessions are rejected with 503
+        /// `overloaded`.
+        sessions: usize = default("200000") in COUNT,
+        /// Maximum number of sessions between the upgrade and `hello`. The edge lowers this limit
+        /// while it is overloaded. Further sessions are rejected with 503 `overloaded`.
+        starting: usize = default("4096") in COUNT,
+        /// Maximum number of concurrent HTTP connections, not counting sessions. At the limit, a new
+        /// connection evicts the oldest unauthenticated one, or else the one that has been idle
+        /// longest. If every connection has a request in progress, the edge stops accepting.
+        http_connections: usize = default("8192") in COUNT,
+        /// Maximum number of connections and sessions per IPv4 address or IPv6 /64. Further
+        /// connections are closed. Increase it if many users share one address.
+        connections_per_address: usize = default("2048") in COUNT,
+        /// New unauthenticated connections per address per minute. Over the limit, ten connections
+        /// per second receive 429 `rate_limited` and the rest are closed.
+        strangers_per_minute: usize = default("100") in COUNT,
+        /// Whether the per-address limits apply to loopback connections. In `hearth up`, where all
+        /// clients are local, the default is false.
+        count_loopback: bool = default("true"),
+        /// Timeout for the TLS handshake and for the request head; the connection is then closed. A
+        /// slow request gets extra time according to `http_bytes_per_second_min`, but must never
+        /// pause for longer than this.
+        http_head as "http_head_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
+        /// Timeout for the request body, extended in the same way. The request is then rejected with
+        /// 400 `bad_request`.
+        http_read as "http_read_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        /// Minimum average rate of a request head or body. The timeout grows by one second each time
+        /// this many bytes arrive.
+        http_bytes_per_second_min: u32 = default("200") in COUNT,
+        /// Closes the connection if the client reads nothing of a response for this long.
+        http_write as "http_write_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        /// Closes the connection after this long without a request. Keep it above the idle timeout
+        /// of any proxy in front of the edge.
+        http_idle as "http_idle_seconds": Duration = default("75") in SECONDS => Duration::from_secs,
+        /// Maximum number of pipelined requests per connection. HTTP/1.1 connections are closed after
+        /// this many responses; HTTP/2 refuses further streams until one completes.
+        http_pipelined: u32 = default("32") in COUNT,
+        /// Maximum number of outstanding requests per shard. Further requests fail with
+        /// `overloaded`.
+        requests_per_shard: usize = default("8192") in COUNT,
+        /// Maximum number of outstanding requests per session. At the limit, the edge stops reading
+        /// from the session.
+        requests_per_session: usize = default("64") in COUNT,
+        /// Maximum number of events queued for one session. On overflow, the session is marked
+        /// `behind` in that conversation and catches up from history.
+        outbox_events: usize = default("256") in COUNT,
+        /// Maximum size of the events queued for one session.
+        outbox_bytes: usize = default("262144") in COUNT,
+        /// Memory for the queued events of all sessions. One user can use 1/16 of the free part. On
+        /// overflow, the users with the most queued events are marked `behind` first.
+        outbox_memory_bytes: usize = default("268435456") in MEMORY,
+        /// Memory for history pages that clients have not read yet. One user can use 1/16 of it. When
+        /// it is full, further pages wait; HTTP requests fail with 503 `overloaded` after 5 seconds.
+        page_memory_bytes: usize = default("268435456") in MEMORY,
+        /// How long a request waits for the conversation's home, including takeovers, before it fails
+        /// with `home_unavailable`.
+        home_deadline as "home_deadline_seconds": Duration = default("30") in SECONDS => Duration::from_secs,
+        /// How long `hello` waits for the homes of the user's conversations. Conversations whose home
+        /// responds later are attached then.
+        hello_wait as "hello_wait_ms": Duration = default("3000") in MILLIS => Duration::from_millis,
+        /// How long events are held after `hello` for the client's first frame. If that frame is a
+        /// `sync`, its response is sent first.
+        settle as "settle_ms": Duration = default("250") in MILLIS => Duration::from_millis,
+        /// Ping interval. A session that is silent for two intervals is closed with code 4008.
+        heartbeat as "heartbeat_seconds": Duration = default("20") in SECONDS => Duration::from_secs,
+        /// Closes a session with code 4030 if it reads none of its pending data for this long.
+        stall as "stall_seconds": Duration = default("30") in SECONDS => Duration::from_secs,
+        /// Closes a session with code 4030 if it stays `behind` for this long.
+        behind as "behind_seconds": Duration = default("120") in SECONDS => Duration::from_secs,
+        /// Closes a session with code 1008 after this many invalid frames within
+        /// `abuse_window_seconds`.
+        bad_frames: u32 = default("20") in COUNT,
+        /// Time window for `bad_frames`.
+        abuse_window as "abuse_window_seconds": Duration = default("10") in SECONDS => Duration::from_secs,
+        /// How long the edge stays subscribed to a conversation after its last session ends, in case
+        /// clients reconnect.
+        linger as "linger_seconds": Duration = default("15") in SECONDS => Duration::from_secs,
+        /// Maximum lifetime of a session, even if its token is valid for longer. The session is then
+        /// closed with code 4001.
+        session as "session_seconds": Duration = default("86400") in 60..=604_800 => Duration::from_secs,
+        /// Lifetime of a stream token.
+        stream_token as "stream_token_seconds": Duration = default("60") in 1..=60 => Duration::from_secs,
+    }
+    internal {
+        /// How long an HTTP request waits for [`Limits::page_memory_bytes`] to have room.
+        page_wait: Duration = Duration::from_secs(5),
     }
 }
 

@@ -26,6 +26,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "static-files",
             "auth",
+            "config",
             "conversation",
             "limits",
             "mesh",
@@ -42,6 +43,7 @@ const ARROWS: &[(&str, &[&str])] = &[
         &[
             "consumer",
             "auth",
+            "config",
             "conversation",
             "limits",
             "mesh",
@@ -56,6 +58,7 @@ const ARROWS: &[(&str, &[&str])] = &[
     (
         "service",
         &[
+            "config",
             "conversation",
             "limits",
             "consumer",
@@ -107,8 +110,18 @@ const ARROWS: &[(&str, &[&str])] = &[
 ];
 
 /// No service knows another.
-const OF_A_SERVICE: &[&str] =
-    &["auth", "conversation", "limits", "net", "tasks", "service", "store", "topology", "wire"];
+const OF_A_SERVICE: &[&str] = &[
+    "auth",
+    "config",
+    "conversation",
+    "limits",
+    "net",
+    "tasks",
+    "service",
+    "store",
+    "topology",
+    "wire",
+];
 
 /// The binary and the stories put the parts together.
 const EVERYONE: &[&str] = &[

@@ -3,31 +3,52 @@ use std::collections::BTreeSet;
 use syn::visit::Visit;
 
 use super::finding::{Finding, none};
-use super::tree::{files, members, read};
+use super::tree::{files, members, read, root};
 
-/// The list of what metrics mean.
+/// The help text of every metric.
 const LIST: &str = "crates/admin/src/telemetry/help.rs";
-/// The page for operators.
-const PAGE: &str = "docs/operations.md";
+const PAGE: &str = "docs/reference/metrics.md";
+const INTRO: &str = "\
+# Metrics
 
-/// The name and help text of each metric in [`LIST`].
-///
-/// The list is parsed rather than linked, so that this package builds without the product.
-fn listed() -> Vec<(String, String)> {
-    struct Pairs(Vec<(String, String)>);
-    impl Visit<'_> for Pairs {
+<!-- Generated from crates/admin/src/telemetry/help.rs. To update, run the tests with HEARTH_BLESS=1. -->
+
+Every node serves its metrics in the Prometheus text format at `/metrics` on its admin port. A metric
+appears once it has a value, so each node exports only those that apply to its role.
+
+Histograms whose names end in `_seconds` have buckets from 0.5 ms to 30 s. Other histograms are
+exported as summaries.
+
+| Metric | Type | Description |
+|---|---|---|
+";
+
+struct Metric {
+    name: String,
+    /// `counter`, `gauge` or `histogram`.
+    kind: String,
+    help: String,
+}
+
+/// Parses [`LIST`] rather than linking it, so that this package builds without the product.
+fn listed() -> Vec<Metric> {
+    struct Rows(Vec<Metric>);
+    impl Visit<'_> for Rows {
         fn visit_expr_tuple(&mut self, tuple: &syn::ExprTuple) {
-            let mut strings = tuple.elems.iter().filter_map(|element| match element {
+            let cells = tuple.elems.iter().filter_map(|element| match element {
                 syn::Expr::Lit(syn::ExprLit { lit: syn::Lit::Str(text), .. }) => Some(text.value()),
+                syn::Expr::Path(kind) => Some(kind.path.get_ident()?.to_string().to_lowercase()),
                 _ => None,
             });
-            self.0.extend(strings.next().zip(strings.next_back()));
+            if let Ok([name, kind, help]) = <[String; 3]>::try_from(cells.collect::<Vec<_>>()) {
+                self.0.push(Metric { name, kind, help });
+            }
         }
     }
     let source = read(LIST).expect("the metric list exists");
-    let mut pairs = Pairs(Vec::new());
-    pairs.visit_file(&syn::parse_file(&source).expect("the metric list is valid Rust"));
-    pairs.0
+    let mut rows = Rows(Vec::new());
+    rows.visit_file(&syn::parse_file(&source).expect("the metric list is valid Rust"));
+    rows.0
 }
 
 /// The metrics that code names.
@@ -41,7 +62,7 @@ fn named(text: &str) -> BTreeSet<&str> {
 }
 
 #[test]
-fn every_metric_is_explained_in_the_list_and_to_operators() {
+fn every_metric_is_listed_with_its_type() {
     let files = files();
     let metrics = listed();
     let mut findings = Vec::new();
@@ -50,28 +71,44 @@ fn every_metric_is_explained_in_the_list_and_to_operators() {
         members().iter().filter(|member| !["stories", "sim", "tidy"].contains(&&*member.name))
     {
         for file in member.sources(&files).into_iter().filter(|file| *file != LIST) {
-            for name in named(&read(file).unwrap_or_default()) {
-                if !metrics.iter().any(|(known, _)| *known == name) {
-                    findings.push(Finding::new(file, format!("{name} is not in {LIST}")));
-                }
+            let code: String = read(file).unwrap_or_default().split_whitespace().collect();
+            for name in named(&code) {
                 used.insert(name.to_owned());
+                let Some(metric) = metrics.iter().find(|metric| metric.name == name) else {
+                    findings.push(Finding::new(file, format!("{name} is not in {LIST}")));
+                    continue;
+                };
+                for kind in ["counter", "gauge", "histogram"] {
+                    if kind != metric.kind && code.contains(&format!("{kind}!(\"{name}\"")) {
+                        let problem =
+                            format!("{name} is a {kind}, but listed as a {}", metric.kind);
+                        findings.push(Finding::new(file, problem));
+                    }
+                }
             }
         }
     }
-    let page = read(PAGE).unwrap_or_default();
-    for (name, help) in &metrics {
-        if !used.contains(name) {
-            findings.push(Finding::new(LIST, format!("{name} is in no code")));
-        }
-        let row = format!("| `{name}` | {help} |");
-        if !page.lines().any(|line| line == row) {
-            findings.push(Finding::new(PAGE, format!("lacks the row {row}")));
-        }
+    for metric in metrics.iter().filter(|metric| !used.contains(&metric.name)) {
+        findings.push(Finding::new(LIST, format!("{} is never recorded", metric.name)));
     }
-    if !metrics.is_sorted_by_key(|(name, _)| name) {
-        findings.push(Finding::new(LIST, "is not in the order of names"));
+    if !metrics.is_sorted_by_key(|metric| &metric.name) {
+        findings.push(Finding::new(LIST, "is not sorted by name"));
     }
-    none("every metric has a meaning", "write it into the list, and into the table", findings);
+    none("every metric has a type and a help text", "update the list", findings);
+}
+
+#[test]
+fn the_metrics_reference_is_current() {
+    let page = listed().iter().fold(INTRO.to_owned(), |page, Metric { name, kind, help }| {
+        format!("{page}| `{name}` | {kind} | {help} |\n")
+    });
+    if std::env::var("HEARTH_BLESS").is_ok_and(|value| value == "1") {
+        std::fs::write(root().join(PAGE), &page).expect("the page is writable");
+    }
+    assert!(
+        read(PAGE).is_some_and(|committed| committed == page),
+        "{PAGE} is out of date; run this test with HEARTH_BLESS=1 to update it"
+    );
 }
 
 #[test]

@@ -7,24 +7,35 @@ use std::fmt;
 use std::path::Path;
 use std::str::FromStr;
 
-use config::{ConfigErrors, File, LoadError, Shape};
+use config::{ConfigErrors, Field, LoadError, Located, Section as _, Table};
 use serde::{Deserialize, Deserializer};
 use wire::{NodeId, NodeRole, RegionId};
 
 use crate::World;
 
 config::section! {
-    /// A node.
-    pub struct NodeEntry {
-        /// Its region (a name of the world), its role (core, edge or worker) and its name, as in
+    /// One node. Repeat the section for each node.
+    struct NodeEntry {
+        /// The node's identity as region/role/name, where role is core, edge or worker. Must match
         /// its certificate.
-        id: String = must(r#""eu-west/core/1""#),
-        /// Where the other nodes reach it: host:port (UDP). A name is looked up, now and again.
-        mesh: HostPort = must(r#""10.0.0.1:7400""#),
-        /// Edges only: where clients reach it, without a slash at the end.
-        url: Option<String> = may(r#""https://eu-west.chat.example.org""#),
+        id: String = required(r#""eu-west/core/1""#),
+        /// UDP host:port at which other nodes reach it. Host names are resolved periodically.
+        mesh: HostPort = required(r#""10.0.0.1:7400""#),
+        /// Public URL for clients, without a trailing slash. Required for edges and not allowed for
+        /// other roles.
+        url: Option<String> = optional(r#""https://eu-west.chat.example.org""#),
     }
 }
+
+config::section! {
+    /// The contents of `nodes.toml`.
+    struct NodesFile {
+        nodes as "node": Vec<Located<NodeEntry>> = nested(),
+    }
+}
+
+/// The keys of `nodes.toml`.
+pub const FIELDS: &[Field] = NodesFile::FIELDS;
 
 /// A host, by name or number, and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,23 +49,23 @@ pub struct HostPort {
 /// Not `host:port`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("not of the form host:port, with a port from 1 to 65535")]
-pub struct NotHostPort;
+pub struct InvalidHostPort;
 
 impl FromStr for HostPort {
-    type Err = NotHostPort;
+    type Err = InvalidHostPort;
 
-    fn from_str(text: &str) -> Result<Self, NotHostPort> {
-        let (host, port) = text.rsplit_once(':').ok_or(NotHostPort)?;
+    fn from_str(text: &str) -> Result<Self, InvalidHostPort> {
+        let (host, port) = text.rsplit_once(':').ok_or(InvalidHostPort)?;
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
         // Not `+80`, which `parse` takes.
         let is_bare = port.bytes().all(|byte| byte.is_ascii_digit());
-        let port = port.parse().ok().filter(|port| *port != 0 && is_bare).ok_or(NotHostPort)?;
+        let port = port.parse().ok().filter(|port| *port != 0 && is_bare).ok_or(InvalidHostPort)?;
         let host = bare.unwrap_or(host);
         if host.is_empty()
             || host.contains(char::is_whitespace)
             || (bare.is_none() && host.contains(':'))
         {
-            return Err(NotHostPort);
+            return Err(InvalidHostPort);
         }
         Ok(Self { host: host.to_owned(), port })
     }
@@ -95,7 +106,7 @@ impl Addresses {
     /// # Errors
     /// Everything that is wrong with the file.
     pub fn read(path: &Path, world: &World) -> Result<Self, LoadError> {
-        config::read(path, |file| Some(Self::check(file, world)))
+        config::load(path, |root| Self::check(root, world))
     }
 
     /// As [`Addresses::read`], from the text of the file.
@@ -103,46 +114,33 @@ impl Addresses {
     /// # Errors
     /// Everything that is wrong with it.
     pub fn parse(text: &str, world: &World) -> Result<Self, ConfigErrors> {
-        config::parse(text, |file| Some(Self::check(file, world)))
+        config::parse(text, |root| Self::check(root, world))
     }
 
-    fn check(file: &mut File<'_>, world: &World) -> Self {
-        let mut addresses = BTreeMap::new();
-        for (line, entry) in file.sections::<NodeEntry>("node") {
-            let node = match world.node_named(&entry.id) {
+    fn check(root: &Table<'_>, world: &World) -> Option<Self> {
+        let (mut addresses, errors) = (BTreeMap::new(), root.errors());
+        for Located { value: NodeEntry { id, mesh, url }, line } in root.read::<NodesFile>()?.nodes
+        {
+            let node = match world.node_named(&id) {
                 Ok(node) => node,
                 Err(error) => {
-                    file.refuse(
-                        line,
-                        error.to_string(),
-                        "write for example id = \"eu-west/core/1\"",
-                    );
+                    errors.add(line, error.to_string(), "example: id = \"eu-west/core/1\"");
                     continue;
                 }
             };
-            if let Some((problem, cure)) = mistake_of(&node, entry.url.as_deref()) {
-                file.refuse(line, format!("{}: {problem}", entry.id), cure);
+            if let Some((problem, hint)) = url_error(&node, url.as_deref()) {
+                errors.add(line, format!("{id}: {problem}"), hint);
             }
-            let address = Address { mesh: entry.mesh, url: entry.url };
-            let twin =
-                addresses.iter().find(|(_, there): &(_, &Address)| there.mesh == address.mesh);
-            if let Some((other, _)) = twin {
-                let problem = format!(
-                    "{} and {} are both at {}",
-                    world.name_of(other),
-                    entry.id,
-                    address.mesh
-                );
-                file.refuse(line, problem, "give each node an address of its own");
-            } else if addresses.insert(node, address).is_some() {
-                file.refuse(
-                    line,
-                    format!("{} stands here twice", entry.id),
-                    "take one of the two out",
-                );
+            if let Some((other, _)) =
+                addresses.iter().find(|(_, it): &(_, &Address)| it.mesh == mesh)
+            {
+                let problem = format!("{} and {id} both use {mesh}", world.name_of(other));
+                errors.add(line, problem, "give each node a unique address");
+            } else if addresses.insert(node, Address { mesh, url }).is_some() {
+                errors.add(line, format!("{id} is listed twice"), "remove one of the entries");
             }
         }
-        Self(addresses)
+        Some(Self(addresses))
     }
 
     /// Where this one is.
@@ -164,21 +162,22 @@ impl Addresses {
     }
 }
 
-fn mistake_of(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static str)> {
+fn url_error(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'static str)> {
     match (node.role, url) {
         (NodeRole::Core | NodeRole::Worker, None) => None,
-        (NodeRole::Worker, Some(_)) => Some(("a worker has no clients", "take its url out")),
-        (NodeRole::Core, Some(_)) => Some(("a core has no clients", "take its url out")),
+        (NodeRole::Core | NodeRole::Worker, Some(_)) => {
+            Some(("only edges have a url", "remove it"))
+        }
         (NodeRole::Edge, None) => {
-            Some(("clients cannot find it", "give it a url, such as \"http://10.0.0.2:8080\""))
+            Some(("an edge needs a url", "example: url = \"http://10.0.0.2:8080\""))
         }
         (NodeRole::Edge, Some(url)) => {
             let host = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://"));
             let bare =
                 host.is_some_and(|host| !host.is_empty() && !host.contains(['/', '?', '#', ' ']));
             (!bare).then_some((
-                "its url is not of the form http://host:port or https://host",
-                "write no path after the host",
+                "the url is not of the form http://host:port or https://host",
+                "remove anything after the host and port",
             ))
         }
     }
@@ -187,9 +186,9 @@ fn mistake_of(node: &NodeId, url: Option<&str>) -> Option<(&'static str, &'stati
 /// The example of the file.
 #[must_use]
 pub fn example() -> String {
-    let head = "Where the nodes of the mesh are. All of them read this same file: nodes.toml.\n\
-                A running node takes changes with `kill -HUP`, but for those of its own entry.";
-    config::example(head, &[Shape::of::<NodeEntry>("[[node]]")])
+    let intro = "The addresses of all nodes in the mesh. Every node reads the same nodes.toml.\n\
+                 A running node applies changes on SIGHUP, except changes to its own entry.";
+    config::example(intro, FIELDS)
 }
 
 #[cfg(test)]
@@ -198,7 +197,7 @@ mod tests {
 
     fn read(text: &str) -> Result<Addresses, String> {
         let world = World::shipped("three-regions").unwrap();
-        Addresses::parse(text, &world).map_err(|mistakes| mistakes.to_string())
+        Addresses::parse(text, &world).map_err(|errors| errors.to_string())
     }
 
     #[test]
@@ -229,28 +228,31 @@ mod tests {
                 "line 1: the world has no region \"atlantis\"",
             ),
             (entry("eu-west/king/1", "mesh = \"a:1\""), "is not of the form region/core/name"),
-            (entry("eu-west/core/1", ""), "lacks \"mesh\""),
+            (entry("eu-west/core/1", ""), "missing key \"mesh\""),
             (
                 entry("eu-west/core/1", "mesh = \"a\""),
-                "line 3: \"mesh\": not of the form host:port",
+                "line 3: invalid value for \"mesh\": not of the form host:port",
             ),
             (entry("eu-west/core/1", "mesh = \"a:0\""), "not of the form host:port"),
             (entry("eu-west/core/1", "mesh = \"a:+7\""), "not of the form host:port"),
             (entry("eu-west/core/1", "mesh = \"::1:7\""), "not of the form host:port"),
             (
                 entry("eu-west/core/1", "mesh = \"a:1\"\nurl = \"http://a\""),
-                "a core has no clients",
+                "only edges have a url",
             ),
-            (entry("eu-west/edge/1", "mesh = \"a:1\""), "clients cannot find it"),
+            (entry("eu-west/edge/1", "mesh = \"a:1\""), "an edge needs a url"),
             (
                 entry("eu-west/edge/1", "mesh = \"a:1\"\nurl = \"a:80\""),
-                "its url is not of the form",
+                "the url is not of the form",
             ),
             (
                 entry("eu-west/edge/1", "mesh = \"a:1\"\nurl = \"http://a/\""),
-                "write no path after the host",
+                "remove anything after the host and port",
             ),
-            (entry("eu-west/core/1", "mesh = \"a:1\"\nport = 3"), "[node] has no field \"port\""),
+            (
+                entry("eu-west/core/1", "mesh = \"a:1\"\nport = 3"),
+                "unknown key \"port\" in [[node]]",
+            ),
         ] {
             let told = told(text);
             assert!(told.contains(wanted) && told.lines().count() == 1, "{wanted}: {told}");
@@ -258,11 +260,9 @@ mod tests {
         let core = entry("eu-west/core/1", "mesh = \"a:1\"");
         assert!(
             told(core.clone() + &entry("eu-west/core/1", "mesh = \"a:2\""))
-                .contains("line 4: eu-west/core/1 stands here twice")
+                .contains("line 4: eu-west/core/1 is listed twice")
         );
-        assert!(
-            told(core + &entry("eu-west/core/2", "mesh = \"a:1\"")).contains("are both at a:1")
-        );
+        assert!(told(core + &entry("eu-west/core/2", "mesh = \"a:1\"")).contains("both use a:1"));
     }
 
     #[test]

@@ -10,7 +10,7 @@
 //! | [`file`](mod@file) | what a world file may say, and what is wrong with this one |
 //! | [`addresses`] | the network address of each node (`nodes.toml`) |
 //! | [`world`] | regions, zones, tenants, links: lookups, delays, where an edge may serve |
-//! | [`births`](world) | under which id, in which shard, a conversation is born (methods of [`World`]) |
+//! | [`World::new_group_id`] and related | the ID and shard of a new conversation |
 //! | [`placement`] | which core of which region serves a shard, given who is alive |
 //!
 //! Placement only *proposes*. Two nodes with different views may propose differently; the

@@ -1,7 +1,7 @@
 //! The checked world and lookups in it.
 
-mod births;
 mod claim;
+mod conversation_ids;
 mod geography;
 mod limits;
 mod naming;
@@ -11,6 +11,7 @@ mod tenancy;
 use std::time::Duration;
 
 use config::ConfigErrors;
+use serde::Deserialize;
 use wire::ids::NodeName;
 use wire::{Durability, NodeId, NodeRole, RegionId, ShardId, TenantId, ZoneId};
 
@@ -18,7 +19,7 @@ use crate::file;
 pub use limits::TenantLimits;
 pub use naming::NodeNameError;
 pub use provider::{ClaimValues, IdentityProvider, Jwks, PublicClient};
-pub(crate) use tenancy::Reread;
+pub(crate) use tenancy::ReloadedTenants;
 pub use tenancy::{Tenancy, TenantMoved};
 
 /// A checked world: every reference in it resolves.
@@ -36,7 +37,7 @@ pub struct World {
     /// coordinates.
     pub links: Vec<Link>,
     /// See [`World::take_tenants`].
-    pub(crate) reread: Reread,
+    pub(crate) reloaded: ReloadedTenants,
 }
 
 /// One datacenter.
@@ -102,7 +103,8 @@ impl Zone {
 }
 
 /// Whether edges outside a zone may carry its frames in transit.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Transit {
     /// They may, and keep nothing.
     Allow,
@@ -111,7 +113,8 @@ pub enum Transit {
 }
 
 /// How an owner confirms, at every commit, that it still is the owner.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "lowercase")]
 #[non_exhaustive]
 pub enum Fence {
     /// It reads the fence at quorum after every append. Trusts no clock.

@@ -11,8 +11,6 @@ use tracing_subscriber::EnvFilter;
 
 use crate::console::meters::Tap;
 
-pub use help::METRICS;
-
 /// The variable that filters logs, such as `info,hearth_mesh=debug`.
 pub const FILTER_VARIABLE: &str = "HEARTH_LOG";
 
@@ -69,10 +67,7 @@ pub fn metrics() -> &'static PrometheusHandle {
         if metrics::set_global_recorder(Tap(recorder)).is_err() {
             tracing::warn!("metrics go to another recorder; this one stays empty");
         }
-        for (name, help) in METRICS {
-            // The exporter knows the kind from the first value.
-            metrics::describe_gauge!(*name, *help);
-        }
+        help::describe();
         handle
     })
 }

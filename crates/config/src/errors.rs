@@ -1,128 +1,68 @@
-//! Mistakes in world and scenario files: each named with its line and the cure, all of them at
-//! once.
+//! Configuration errors, and the collector that gathers them while a file is read.
 
-use std::fmt;
+use std::cell::{Cell, RefCell};
+use std::io;
+use std::path::PathBuf;
 
-use toml::Spanned;
-use toml::de::{DeTable, DeValue};
-
-/// One mistake in a file.
+/// One error in a file.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {line}: {problem}; {cure}")]
+#[error("line {line}: {problem}; {hint}")]
 pub struct ConfigError {
-    /// The line, from 1.
+    /// Starts at 1.
     pub line: usize,
-    /// The problem.
     pub problem: String,
-    /// The cure.
-    pub cure: String,
+    /// How to fix the problem.
+    pub hint: String,
 }
 
-/// All mistakes in a file, in the order of its lines; never empty. Printed one a line.
-#[derive(Clone, Debug, PartialEq, Eq)]
+/// All errors in a file, sorted by line. Never empty. Displays one error per line.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{}", self.join("\n"))]
 pub struct ConfigErrors(pub Vec<ConfigError>);
 
-impl fmt::Display for ConfigErrors {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (n, mistake) in self.0.iter().enumerate() {
-            let newline = if n == 0 { "" } else { "\n" };
-            write!(f, "{newline}{mistake}")?;
-        }
-        Ok(())
+impl ConfigErrors {
+    fn join(&self, separator: &str) -> String {
+        self.0.iter().map(ToString::to_string).collect::<Vec<_>>().join(separator)
     }
 }
 
-impl std::error::Error for ConfigErrors {}
+/// A file could not be loaded. Displays as a single line, so that it fits a log record.
+#[derive(Debug, thiserror::Error)]
+pub enum LoadError {
+    #[error("cannot read {}: {error}", path.display())]
+    Io { path: PathBuf, error: io::Error },
+    #[error("{}, {}", path.display(), errors.join("; also "))]
+    Invalid { path: PathBuf, errors: ConfigErrors },
+}
 
-/// Collects mistakes.
+/// Collects the errors of one file.
 #[derive(Debug, Default)]
-pub struct Found(Vec<ConfigError>);
+pub struct Diagnostics {
+    errors: RefCell<Vec<ConfigError>>,
+    /// Number of values that were missing or invalid, and were replaced by a fallback.
+    pub(crate) fallbacks: Cell<usize>,
+}
 
-impl Found {
-    pub fn add(&mut self, line: usize, problem: impl Into<String>, cure: impl Into<String>) {
-        self.0.push(ConfigError { line, problem: problem.into(), cure: cure.into() });
+impl Diagnostics {
+    pub fn add(&self, line: usize, problem: impl Into<String>, hint: impl Into<String>) {
+        let error = ConfigError { line, problem: problem.into(), hint: hint.into() };
+        self.errors.borrow_mut().push(error);
     }
 
-    #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
-    }
-
-    #[must_use]
-    pub fn into_mistakes(mut self) -> ConfigErrors {
-        self.0.sort_by_key(|mistake| mistake.line);
-        ConfigErrors(self.0)
+    pub(crate) fn finish<T>(self, value: Option<T>) -> Result<T, ConfigErrors> {
+        let mut errors = self.errors.into_inner();
+        errors.sort_by_key(|error| error.line);
+        value.filter(|_| errors.is_empty()).ok_or(ConfigErrors(errors))
     }
 }
 
-/// A value and the line it stands in.
-#[derive(Clone, Debug)]
-pub struct At<T> {
-    /// The value.
-    pub value: T,
-    /// From 1.
-    pub line: usize,
-}
-
-/// The whole file. None when it is not TOML: that is reported, and the rest would only be its echo.
-pub fn root<'a>(text: &'a str, found: &mut Found) -> Option<Spanned<DeTable<'a>>> {
-    let (root, errors) = DeTable::parse_recoverable(text);
-    for error in &errors {
-        let line = error.span().map_or(1, |span| line_of(text, span.start));
-        found.add(
-            line,
-            format!("not TOML: {}", error.message()),
-            "see https://toml.io for the syntax",
-        );
-    }
-    errors.is_empty().then_some(root)
-}
-
-/// A finite number, written with or without a fraction.
-#[must_use]
-pub fn number(value: &DeValue<'_>) -> Option<f64> {
-    let number: Option<f64> = match value {
-        DeValue::Integer(n) if n.radix() == 10 => n.as_str().parse().ok(),
-        DeValue::Float(n) => n.as_str().parse().ok(),
-        _ => None,
-    };
-    number.filter(|n| n.is_finite())
-}
-
-/// A list of texts, which stands in this line.
-///
-/// # Errors
-/// The line of a value that is no text, and what it should be.
-pub fn names(
-    text: &str,
-    value: &DeValue<'_>,
-    line: usize,
-) -> Result<Vec<At<String>>, (usize, &'static str)> {
-    let DeValue::Array(values) = value else { return Err((line, "a list of names")) };
-    let name = |value: &Spanned<DeValue<'_>>| {
-        let line = line_of(text, value.span().start);
-        match value.get_ref() {
-            DeValue::String(name) => Ok(At { value: name.to_string(), line }),
-            _ => Err((line, "a list of names in quotes")),
-        }
-    };
-    values.iter().map(name).collect()
-}
-
-/// The cure for an unknown name: the nearest known one, if it is at most two edits away.
-pub fn meant<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
-    let (edits, near) = known.into_iter().map(|known| (edits(name, known), known)).min()?;
+/// Returns a "did you mean" hint if a known name is at most two edits away from `name`.
+pub fn suggest<'a>(name: &str, known: impl IntoIterator<Item = &'a str>) -> Option<String> {
+    let (edits, near) = known.into_iter().map(|known| (levenshtein(name, known), known)).min()?;
     (edits <= 2 && edits < name.chars().count()).then(|| format!("did you mean \"{near}\"?"))
 }
 
-/// The line, from 1, in which a byte of a text stands.
-#[must_use]
-pub fn line_of(text: &str, at: usize) -> usize {
-    text.as_bytes()[..at.min(text.len())].iter().filter(|byte| **byte == b'\n').count() + 1
-}
-
-/// Levenshtein distance.
-fn edits(a: &str, b: &str) -> usize {
+fn levenshtein(a: &str, b: &str) -> usize {
     let b: Vec<char> = b.chars().collect();
     let mut row: Vec<usize> = (0..=b.len()).collect();
     for (i, from) in a.chars().enumerate() {

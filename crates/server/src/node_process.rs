@@ -319,7 +319,7 @@ impl Process {
         if shared.store.set(connection).is_err() {
             bail!("the node was started twice");
         }
-        Ok(CorePlan { store, limits: config.limits.limits(), services })
+        Ok(CorePlan { store, limits: config.limits.clone(), services })
     }
 
     /// What dashboards compare over all nodes: the world, and when certificates end.
@@ -343,7 +343,7 @@ impl Process {
             proxies: config.edge.proxies(),
             public_url: url,
             regional: redis::regional(&config.redis, &shared.site.world, shared.site.node.region)?,
-            limits: config.limits.limits(),
+            limits: config.limits.clone(),
             origins: Arc::new(move |origin| origins::allows(&more, &known.borrow(), origin)),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),

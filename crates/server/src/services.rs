@@ -5,12 +5,11 @@ use std::net::{IpAddr, Ipv6Addr};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, anyhow};
+use anyhow::Context as _;
 use futures_util::FutureExt as _;
 use futures_util::future::LocalBoxFuture;
 use mesh::Mesh;
 use net::Net;
-use serde::Deserialize;
 use service::Consumers;
 use service::{Egress, Service, Site, SiteOptions, StartError};
 use store::Store;
@@ -18,20 +17,23 @@ use topology::World;
 use topology::world::Zone;
 use wire::version::Features;
 
-/// A node runs the services whose sections stand in the file.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Services {
-    /// Where they keep files. Left out: `services` beside the file.
-    dir: Option<PathBuf>,
-    pub(crate) egress: service::egress::Config,
-    push: Option<push::Config>,
-    search: Option<search::Config>,
-    media: Option<media::Config>,
-    hooks: Option<hooks::Config>,
-    moderation: Option<moderation::Config>,
-    #[serde(skip)]
-    pub(crate) config_dir: PathBuf,
+config::section! {
+    /// The contents of `services.toml`. A node runs the services whose sections are present.
+    #[derive(Clone, Debug)]
+    pub(crate) struct Services: Default {
+        /// Directory for the search index and local media. Defaults to `services`. Paths are relative
+        /// to this file.
+        dir: Option<PathBuf> = optional(r#""services""#),
+        egress: service::egress::Config = nested(),
+        push: Option<push::Config> = nested(),
+        search: Option<search::Config> = nested(),
+        media: Option<media::Config> = nested(),
+        hooks: Option<hooks::Config> = nested(),
+        moderation: Option<moderation::Config> = nested(),
+    }
+    internal {
+        config_dir: PathBuf = PathBuf::new(),
+    }
 }
 
 type Start = Box<dyn FnOnce(Site) -> LocalBoxFuture<'static, Result<Service, StartError>>>;
@@ -43,12 +45,7 @@ impl Services {
     /// When it cannot be read, with the line.
     pub(crate) fn read(path: Option<&Path>) -> anyhow::Result<Self> {
         let Some(path) = path else { return Ok(Self::default()) };
-        let text = std::fs::read_to_string(path)
-            .with_context(|| format!("cannot read {}", path.display()))?;
-        let services: Self = toml::from_str(&text).map_err(|error| {
-            let before = error.span().and_then(|span| text.get(..span.start)).unwrap_or_default();
-            anyhow!("{}:{}: {}", path.display(), before.split('\n').count(), error.message())
-        })?;
+        let services: Self = config::load(path, |root| root.read())?;
         Ok(Self { config_dir: path.parent().unwrap_or(path).to_owned(), ..services })
     }
 
@@ -141,4 +138,40 @@ where
 {
     let config = config?;
     Some(Box::new(move |site| start(site, config).boxed_local()))
+}
+
+#[cfg(test)]
+mod tests {
+    use config::Section as _;
+
+    use super::*;
+
+    fn parse(text: &str) -> Result<Services, String> {
+        config::parse(text, |root| root.read()).map_err(|errors| errors.to_string())
+    }
+
+    #[test]
+    fn every_default_and_example_is_valid() {
+        let example = config::example("", Services::FIELDS);
+        let lines = example.lines().filter(|line| !line.starts_with("# "));
+        let all_keys: Vec<_> = lines.map(|line| line.trim_start_matches('#')).collect();
+        for text in [&example, &all_keys.join("\n")] {
+            assert_eq!(parse(text).unwrap().enabled().count(), 5);
+        }
+        assert_eq!(parse("").unwrap().enabled().count(), 0);
+    }
+
+    #[test]
+    fn errors_in_nested_sections_are_reported_together() {
+        let text = "[push.tenants.a.fcm]\n[media]\nbytes_mx = 1\n[[media.bucket]]\nzone = 1\n";
+        let errors = parse(text).unwrap_err();
+        for expected in [
+            "line 1: missing key \"service_account_file\" in [push.tenants.a.fcm]",
+            "line 3: unknown key \"bytes_mx\" in [media]; did you mean \"bytes_max\"?",
+            "line 4: missing key \"url\" in [[media.bucket]]",
+            "line 5: invalid type for \"zone\"",
+        ] {
+            assert!(errors.contains(expected), "{errors}");
+        }
+    }
 }

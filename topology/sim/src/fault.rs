@@ -110,16 +110,19 @@ pub enum Fault {
 }
 
 /// The directions of a cut.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum Ways {
     /// Neither passes.
     Both,
     /// Packets from `a` to `b` are dropped; the other direction passes.
+    #[serde(rename = "one")]
     AToB,
 }
 
 /// The traffic of a cut.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Deserialize)]
+#[serde(rename_all = "lowercase")]
 pub enum What {
     /// Nodes, clients and replicas alike.
     All,

@@ -70,32 +70,44 @@ pub fn with_log_kept(world: &World, log_kept: Duration) -> World {
     world
 }
 
-#[derive(Clone, Debug, PartialEq)]
-pub struct Load {
-    /// Users in each region, each with one client.
-    pub clients: u16,
-    /// Messages sent by all of them together.
-    pub messages_per_s: f64,
-    /// Groups, their homes spread over the regions of each tenant's zone.
-    pub groups: u16,
-    /// Direct conversations, of two people in different regions where there are two.
-    pub directs: u16,
-    /// Members added to groups and removed, by all together.
-    pub edits_per_s: f64,
-    /// The share of the groups that are channels in which all may post.
-    pub channel_share: f64,
-    /// Messages edited, deleted and reacted to, by all together.
-    pub amendments_per_s: f64,
-    /// Pages of history read, by all together.
-    pub reads_per_s: f64,
-    /// Moves of multi-region conversations, by all operators together.
-    pub moves_per_s: f64,
-    /// Moves of single-region conversations.
-    pub region_moves_per_s: f64,
-    /// Share of messages that are sent again, unchanged, some time after their ack.
-    pub resend: f64,
-    /// Approximate bytes of a message's body.
-    pub body_bytes: u16,
+config::section! {
+    /// The client workload. Rates are totals over all clients.
+    #[derive(Clone, Debug, PartialEq)]
+    pub struct Load: Default {
+        /// Users per region, each with one client.
+        clients: u16 = default("3") in 1..=200,
+        /// Messages sent per second.
+        messages_per_s: f64 = default("12.0") in 0.1..=2_000.0,
+        /// Number of groups. Their homes are spread over the regions of each tenant's zone.
+        groups: u16 = default("6") in 0..=200,
+        /// Number of direct conversations, between users of different regions where possible.
+        directs: u16 = default("3") in 0..=200,
+        /// Group members added or removed per second.
+        edits_per_s: f64 = default("0.5") in 0..=100,
+        /// Fraction of the groups that are channels in which everyone can post.
+        channel_share: f64 = default("0.0") in 0..=1,
+        /// Message edits, deletions and reactions per second.
+        amendments_per_s: f64 = default("0.5") in 0..=100,
+        /// History pages read per second.
+        reads_per_s: f64 = default("0.5") in 0..=100,
+        /// Moves of multi-region conversations per second.
+        moves_per_s: f64 = default("0.0") in 0..=100,
+        /// Moves of single-region conversations per second.
+        region_moves_per_s: f64 = default("0.0") in 0..=100,
+        /// Fraction of messages that are sent again, unchanged, some time after their ack.
+        resend: f64 = default("0.1") in 0..=1,
+        /// Approximate size of a message body in bytes.
+        body_bytes: u16 = default("80") in 1..=8_192,
+    }
+    validate Load::validate;
+}
+
+impl Load {
+    fn validate(&self, table: &config::Table<'_>) {
+        if self.groups == 0 && self.directs == 0 {
+            table.error("the load has no conversations", "set groups or directs to at least 1");
+        }
+    }
 }
 
 impl Scenario {
@@ -113,24 +125,5 @@ impl Scenario {
         let by_itself = self.world.zones.iter().any(|zone| zone.max_rpo.is_some());
         by_itself
             || self.faults.iter().any(|planned| matches!(planned.fault, Fault::FailOver { .. }))
-    }
-}
-
-impl Default for Load {
-    fn default() -> Self {
-        Self {
-            clients: 3,
-            messages_per_s: 12.0,
-            groups: 6,
-            directs: 3,
-            edits_per_s: 0.5,
-            channel_share: 0.0,
-            amendments_per_s: 0.5,
-            reads_per_s: 0.5,
-            moves_per_s: 0.0,
-            region_moves_per_s: 0.0,
-            resend: 0.1,
-            body_bytes: 80,
-        }
     }
 }

@@ -75,29 +75,29 @@ fn a_good_file_says_what_it_says() {
 }
 
 #[test]
-fn every_error_names_its_line_and_the_cure() {
+fn every_error_names_its_line_and_a_hint() {
     let cases = [
         (
             "id = 2\nname = \"middle\"",
             "id = 1\nname = \"middle\"",
-            "line 9: a second region with id = 1 (the first is on line 3); give it a number of its own",
+            "line 9: duplicate region id 1 (first used on line 3); give each region a unique id",
         ),
         (
             "[[zone]]",
             "[[region]]\nid = 4\nname = \"north\"\nlat = 0\nlon = 0\n[[zone]]",
-            "line 21: a second region with name = \"north\"",
+            "line 21: duplicate region name \"north\"",
         ),
-        ("id = 2\nname = \"two\"", "id = 1\nname = \"two\"", "line 25: a second zone with id = 1"),
+        ("id = 2\nname = \"two\"", "id = 1\nname = \"two\"", "line 25: duplicate zone id 1"),
         (
             "[[tenant]]",
             "[[zone]]\nid = 3\nname = \"all\"\nregions = [\"north\"]\n[[tenant]]",
-            "line 31: a second zone with name = \"all\"",
+            "line 31: duplicate zone name \"all\"",
         ),
-        ("name = \"duo\"", "name = \"acme\"", "line 35: a second tenant with name = \"acme\""),
+        ("name = \"duo\"", "name = \"acme\"", "line 35: duplicate tenant name \"acme\""),
         (
             "successors = [\"middle\"]",
             "successors = [\"midle\"]",
-            "line 7: there is no region \"midle\"; did you mean \"middle\"?",
+            "line 7: unknown region \"midle\"; did you mean \"middle\"?",
         ),
         (
             "successors = [\"middle\"]",
@@ -107,117 +107,121 @@ fn every_error_names_its_line_and_the_cure() {
         (
             "successors = [\"middle\"]",
             "successors = [\"south\",\n\"south\"]",
-            "line 8: the region \"south\" stands twice",
+            "line 8: region \"south\" is listed twice",
         ),
         (
             "regions = [\"north\", \"middle\", \"south\"]",
             "regions = [\"north\", \"middle\", \"south\", \"elsewhere\"]",
-            "line 22: there is no region \"elsewhere\"; add a [[region]] with name = \"elsewhere\"",
+            "line 22: unknown region \"elsewhere\"; add a [[region]] with name = \"elsewhere\"",
         ),
         (
             "between = [\"north\", \"south\"]",
             "between = [\"north\", \"sauth\"]",
-            "line 41: there is no region \"sauth\"; did you mean \"south\"?",
+            "line 41: unknown region \"sauth\"; did you mean \"south\"?",
         ),
         (
             "between = [\"north\", \"south\"]",
             "between = [\"north\"]",
-            "line 40: a link is not between two regions",
+            "line 40: a link must connect exactly two regions",
         ),
         (
             "between = [\"north\", \"south\"]",
             "between = [\"north\", \"north\"]",
-            "line 40: a link from \"north\" to itself",
+            "line 40: the link connects \"north\" to itself",
         ),
         (
             "delay_ms = 30",
             "delay_ms = -1",
-            "line 42: delay_ms = -1; write a number from 0 to 10000",
+            "line 42: delay_ms = -1 is out of range; use a value from 0 to 10000",
         ),
-        ("delay_ms = 30", "delay_ms = nan", "line 42: \"delay_ms\" is not a number"),
+        ("delay_ms = 30", "delay_ms = nan", "line 42: delay_ms = NaN is out of range"),
         (
             "delay_ms = 30",
             "",
-            "line 40: [[link]] lacks \"delay_ms\"; write for example delay_ms = 34: One way",
+            "line 40: missing key \"delay_ms\" in [[link]]; example: delay_ms = 34.0 (One-way",
         ),
         (
             "loss = 0.01",
             "loss = 1.0",
-            "line 43: loss = 1 is not a share of datagrams; write a number from 0 to below 1",
+            "line 43: loss = 1 is out of range; use a value of at least 0 and less than 1",
         ),
         ("loss = 0.01", "loss = -0.5", "line 43: loss = -0.5"),
-        ("cores = 3", "cores = 0", "line 13: cores = 0; write a number from 1 to 64"),
-        ("cores = 3", "edges = 0", "line 13: edges = 0; write a number from 1 to 64"),
-        ("cores = 3", "cores = \"3\"", "line 13: \"cores\" is not a whole number from 0 to 65535"),
-        ("cores = 3", "cores = 70000", "line 13: \"cores\" is not a whole number from 0 to 65535"),
+        ("cores = 3", "cores = 0", "line 13: cores = 0 is out of range; use a value from 1 to 64"),
+        ("cores = 3", "edges = 0", "line 13: edges = 0 is out of range; use a value from 1 to 64"),
+        ("cores = 3", "cores = \"3\"", "line 13: invalid type for \"cores\": expected integer"),
+        ("cores = 3", "cores = 70000", "line 13: cores = 70000 is out of range"),
         (
             "cores = 3",
             "kores = 3",
-            "line 13: [[region]] has no field \"kores\"; did you mean \"cores\"?",
+            "line 13: unknown key \"kores\" in [[region]]; did you mean \"cores\"?",
         ),
         (
             "cores = 3",
             "colour = 3",
-            "line 13: [[region]] has no field \"colour\"; the fields here are id, name, lat",
+            "line 13: unknown key \"colour\" in [[region]]; valid keys are id, name, lat",
         ),
-        ("lat = 40.0", "lat = 91", "line 17: lat = 91; write a number from -90 to 90"),
-        ("id = 3", "id = 0", "line 15: id = 0; count from 1"),
-        ("id = 3", "", "line 14: [[region]] lacks \"id\""),
-        ("lat = 60.0", "lat = \"60\"", "line 5: \"lat\" is not a number"),
+        ("lat = 40.0", "lat = 91", "line 17: lat = 91 is out of range; use a value from -90 to 90"),
+        ("id = 3", "id = 0", "line 15: id = 0 is out of range; use a value from 1"),
+        ("id = 3", "", "line 14: missing key \"id\" in [[region]]"),
+        ("lat = 60.0", "lat = \"60\"", "line 5: invalid type for \"lat\": expected float"),
         (
             "fence = \"read\"",
             "fence = \"paxos\"",
-            "line 28: fence = \"paxos\"; write \"read\" or \"lease\"",
+            "line 28: invalid value for \"fence\": unknown variant `paxos`, expected `read` or `lease`",
         ),
         (
             "fence = \"read\"",
             "max_rpo_s = 9",
-            "line 28: max_rpo_s = 9; write a number from 10 to 65535",
+            "line 28: max_rpo_s = 9 is out of range; use a value from 10 to 65535",
         ),
         (
             "fence = \"read\"",
             "log_days = 31",
-            "line 28: log_days = 31; write a number from 1 to 30",
+            "line 28: log_days = 31 is out of range; use a value from 1 to 30",
         ),
-        ("fence = \"read\"", "shards = 0", "line 28: shards = 0; write a number from 1 to 1024"),
+        (
+            "fence = \"read\"",
+            "shards = 0",
+            "line 28: shards = 0 is out of range; use a value from 1 to 1024",
+        ),
         (
             "fence = \"read\"",
             "founding_regions = [\"middle\"]",
-            "line 28: the founding region \"middle\" is not in the zone \"two\"",
+            "line 28: founding region \"middle\" is not in zone \"two\"",
         ),
         (
             "transit = \"deny\"",
             "transit = \"maybe\"",
-            "line 23: transit = \"maybe\"; write \"allow\" or \"deny\"",
+            "line 23: invalid value for \"transit\": unknown variant `maybe`, expected `allow` or `deny`",
         ),
         (
             "zone = \"two\"",
             "zone = \"too\"",
-            "line 36: there is no zone \"too\"; did you mean \"two\"?",
+            "line 36: unknown zone \"too\"; did you mean \"two\"?",
         ),
-        ("zone = \"two\"", "", "line 34: [[tenant]] lacks \"zone\""),
+        ("zone = \"two\"", "", "line 34: missing key \"zone\" in [[tenant]]"),
         (
             "durability = \"region\"",
             "durability = \"global\"",
-            "line 37: durability = \"global\"; write \"region\" or \"multi-region\"",
+            "line 37: invalid value for \"durability\": unknown variant `global`, expected `region` or `multi-region`",
         ),
         (
             "durability = \"region\"",
             "durability = \"multi-region\"",
-            "line 37: a zone of two regions cannot offer multi-region: losing one leaves no quorum (zone \"two\"); add a third region in the zone, or use durability = \"region\"",
+            "line 37: multi-region durability needs three regions to keep a quorum after losing one, but zone \"two\" has 2; add regions to the zone, or use durability = \"region\"",
         ),
         (
             "durability = \"region\"",
             "durability = \"region\"\nhome = \"middle\"",
-            "line 38: the home \"middle\" is not in the zone \"two\"",
+            "line 38: home region \"middle\" is not in zone \"two\"",
         ),
         (
             "issuer = \"https://id.duo.example\"",
             "issuer = \"hearth-dev\"",
-            "line 38: \"hearth-dev\" cannot be an issuer of a tenant",
+            "line 38: \"hearth-dev\" is not a valid issuer for a tenant",
         ),
-        ("issuer = \"https://id.duo.example\"\n", "", "line 38: keys without an issuer"),
-        ("jwks_file = \"duo.json\"", "", "line 38: an issuer without keys; add jwks_file"),
+        ("issuer = \"https://id.duo.example\"\n", "", "line 38: the keys have no issuer"),
+        ("jwks_file = \"duo.json\"", "", "line 38: the issuer has no keys; add jwks_file"),
         (
             "jwks_file = \"duo.json\"",
             "jwks_file = \"duo.json\"\njwks = '{}'",
@@ -228,17 +232,17 @@ fn every_error_names_its_line_and_the_cure() {
             "name = \"\"",
             "line 30: tenant: empty; choose a name of 1 to 128 bytes",
         ),
-        ("name = \"good\"", "", "line 1: the file lacks \"name\""),
+        ("name = \"good\"", "", "line 1: missing key \"name\""),
         (
             "name = \"good\"",
             "name = \"good\"\nregoin = 1",
-            "line 2: the file has no section \"regoin\"; did you mean \"region\"?",
+            "line 2: unknown key \"regoin\"; did you mean \"region\"?",
         ),
     ];
     for (from, to, expected) in cases {
         let error = broken(from, to);
         assert!(error.starts_with(expected), "\n got {error}\nwant {expected}");
-        assert!(error.contains("; "), "no cure: {error}");
+        assert!(error.contains("; "), "no hint: {error}");
     }
 }
 
@@ -246,10 +250,10 @@ fn every_error_names_its_line_and_the_cure() {
 fn a_bad_region_name_is_refused() {
     for bad in ["Keys", "a/b", "..", "-a", "1a", "ä", ""] {
         let errors = errors(&GOOD.replace("\"middle\"", &format!("\"{bad}\"")));
-        assert!(errors[0].contains("is not a name for a region"), "{bad}: {errors:?}");
+        assert!(errors[0].contains("invalid region name"), "{bad}: {errors:?}");
     }
     let errors = errors(&GOOD.replace("\"middle\"", "\"keys\""));
-    assert!(errors[0].contains("cannot be called \"keys\""), "{errors:?}");
+    assert!(errors[0].contains("\"keys\" is reserved"), "{errors:?}");
 }
 
 #[test]
@@ -260,7 +264,7 @@ fn a_zone_of_one_region_is_refused_multi_region_with_its_own_reason() {
             "durability = \"multi-region\"",
             1,
         ));
-    assert!(error[0].contains("a zone of one region cannot offer multi-region"), "{error:?}");
+    assert!(error[0].contains("but zone \"two\" has 1"), "{error:?}");
 }
 
 #[test]
@@ -282,13 +286,13 @@ fn all_errors_come_at_once_in_the_order_of_lines() {
 fn what_is_not_toml_says_so_and_nothing_else() {
     let errors = errors(&GOOD.replacen("id = 3", "id = ", 1));
     assert_eq!(errors.len(), 1, "{errors:?}");
-    assert!(errors[0].starts_with("line 15: not TOML: "), "{errors:?}");
+    assert!(errors[0].starts_with("line 15: invalid TOML: "), "{errors:?}");
 }
 
 #[test]
 fn an_empty_file_lacks_everything() {
     let errors = errors("");
-    for lacking in ["lacks \"name\"", "no region", "no zone", "no tenant"] {
+    for lacking in ["missing key \"name\"", "no region", "no zone", "no tenant"] {
         assert!(errors.iter().any(|error| error.contains(lacking)), "{lacking}: {errors:?}");
     }
 }
@@ -303,28 +307,21 @@ fn a_single_table_is_read_as_a_list_of_one() {
 fn a_section_that_is_not_a_table_is_named() {
     let errors = errors("name = \"x\"\nregion = 1\nzone = [1]\n");
     assert!(errors.iter().any(|error| {
-        error.starts_with("line 2: \"region\" is not a table; write a line [[region]]")
+        error.starts_with("line 2: \"region\" must be a table; put its keys under a [[region]]")
     }));
-    assert!(errors.iter().any(|error| error.starts_with("line 3: \"zone\" is not a table")));
+    assert!(errors.iter().any(|error| error.starts_with("line 3: \"zone\" must be a table")));
 }
 
 #[test]
-fn the_reference_is_a_world_file_of_all_fields() {
-    let text = reference();
-    // The reader accepts everything in the reference: the only mistakes are those of a file that
-    // shows everything.
+fn every_default_and_example_has_the_type_of_its_key() {
+    let example = config::example("", FIELDS);
+    let lines = example.lines().filter(|line| !line.starts_with("# "));
+    let text = lines.map(|line| line.trim_start_matches('#')).collect::<Vec<_>>().join("\n");
+    // Setting every key at once causes conflicts, but no key is unknown or malformed.
     let errors = errors(&text);
-    assert!(
-        errors.iter().all(|error| !error.contains("not TOML") && !error.contains("no field")),
-        "{errors:?}"
-    );
-    for field in FIELDS {
-        assert!(text.contains(&format!("{} = ", field.key)), "{}", field.key);
-        assert!(
-            !field.doc.is_empty() && field.doc.ends_with('.') || field.doc.ends_with('"'),
-            "{}",
-            field.doc
-        );
+    assert!(errors.iter().any(|error| error.contains("both jwks_file and jwks")), "{errors:?}");
+    for unexpected in ["invalid", "unknown key", "missing key", "out of range"] {
+        assert!(!errors.iter().any(|error| error.contains(unexpected)), "{errors:?}");
     }
 }
 

@@ -44,22 +44,22 @@ pub struct TenantMoved(pub TenantId);
 
 /// The tenants of a later reading of the world file; none: those that the world began with.
 #[derive(Debug, Default)]
-pub(crate) struct Reread(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
+pub(crate) struct ReloadedTenants(RwLock<Option<Arc<HashMap<TenantId, Tenant>>>>);
 
-impl Reread {
+impl ReloadedTenants {
     fn now(&self) -> Option<Arc<HashMap<TenantId, Tenant>>> {
         self.0.read().unwrap_or_else(PoisonError::into_inner).clone()
     }
 }
 
 /// A copy has a life of its own.
-impl Clone for Reread {
+impl Clone for ReloadedTenants {
     fn clone(&self) -> Self {
         Self(RwLock::new(self.now()))
     }
 }
 
-impl PartialEq for Reread {
+impl PartialEq for ReloadedTenants {
     fn eq(&self, other: &Self) -> bool {
         self.now() == other.now()
     }
@@ -69,7 +69,7 @@ impl World {
     /// Where the data of a tenant lives; none: the world does not know it.
     #[must_use]
     pub fn tenancy(&self, tenant: &TenantId) -> Option<Tenancy> {
-        match self.reread.now() {
+        match self.reloaded.now() {
             Some(reread) => reread.get(tenant).map(Tenancy::of),
             None => self.tenant(tenant).map(Tenancy::of),
         }
@@ -78,7 +78,7 @@ impl World {
     /// The tenants of the last reading of the world file, in no order.
     #[must_use]
     pub fn current_tenants(&self) -> Vec<Tenant> {
-        let reread = self.reread.now();
+        let reread = self.reloaded.now();
         reread.map_or_else(|| self.tenants.clone(), |reread| reread.values().cloned().collect())
     }
 
@@ -95,7 +95,7 @@ impl World {
 
     /// Makes it as it was when it was read first.
     pub fn forget_tenants(&mut self) {
-        self.reread = Reread::default();
+        self.reloaded = ReloadedTenants::default();
     }
 
     /// Takes the tenants of a later reading of the world file, for all who share this world.
@@ -114,7 +114,7 @@ impl World {
         }
         let tenants = later.tenants.iter();
         let reread = tenants.map(|tenant| (tenant.id.clone(), tenant.clone())).collect();
-        *self.reread.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(reread));
+        *self.reloaded.0.write().unwrap_or_else(PoisonError::into_inner) = Some(Arc::new(reread));
         Ok(())
     }
 }

@@ -45,9 +45,9 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
         Err(errors) => {
             for error in &errors.0 {
                 if *json {
-                    let config::errors::ConfigError { line, problem, cure } = error;
+                    let config::ConfigError { line, problem, hint } = error;
                     out::json(
-                        &serde_json::json!({"valid": false, "line": line, "problem": problem, "cure": cure}),
+                        &serde_json::json!({"valid": false, "line": line, "problem": problem, "cure": hint}),
                     )?;
                 } else {
                     out::note(format_args!("{name}: {error}"));
@@ -55,7 +55,7 @@ pub(crate) fn run(options: &Options) -> anyhow::Result<()> {
             }
             let n = errors.0.len();
             anyhow::bail!(
-                "{name} is not a valid world: {n} mistake{}",
+                "{name} is not a valid world: {n} error{}",
                 if n == 1 { "" } else { "s" }
             );
         }

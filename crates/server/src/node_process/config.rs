@@ -1,5 +1,4 @@
-//! `core.toml` and `edge.toml`. The example files and the refusal of what is unknown come from the
-//! declarations below.
+//! The configuration files of nodes: `core.toml`, `worker.toml` and `edge.toml`.
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
@@ -8,343 +7,330 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use admin::LogFormat;
-use config::{File, LoadError, Shape, beside, example};
+use config::{LoadError, Section as _, Table, section};
 use wire::NodeRole;
 use wire::version::Feature;
 
 use super::origins::Origin;
 use super::proxies::{Network, Tell};
-use crate::limits::{CoreLimits, EdgeLimits};
 
-config::section! {
-    /// Who this node is.
-    pub(crate) struct WhoSection {
-        /// Who this node is: region (a name of the world), role and name. Its certificate says the
-        /// same.
-        node: String = must(r#""eu-west/core/1""#),
-        /// The world, the same file on all nodes. Paths are relative to this file.
-        world: PathBuf = or(r#""world.toml""#),
-        /// Where all nodes are, the same file on all nodes.
-        nodes: PathBuf = or(r#""nodes.toml""#),
+section! {
+    /// The node's identity and the files that all nodes share.
+    #[derive(Clone, Debug)]
+    pub(crate) struct IdentitySection {
+        /// This node's identity, as region/role/name. Must match its certificate.
+        node: String = required(r#""eu-west/core/1""#),
+        /// The world file, identical on all nodes. Paths are relative to this file.
+        world: PathBuf = default(r#""world.toml""#),
+        /// The file with the addresses of all nodes, identical on all nodes.
+        nodes: PathBuf = default(r#""nodes.toml""#),
     }
 }
 
-config::section! {
-    /// How it reaches the other nodes, and proves who it is.
+section! {
+    /// Connections to other nodes, and the certificates that authenticate them.
+    #[derive(Clone, Debug)]
     pub(crate) struct MeshSection {
-        /// Where it listens (UDP). Left out: on all addresses, at the port of its entry in
-        /// nodes.toml.
-        bind: Option<SocketAddr> = may(r#""0.0.0.0:7400""#),
-        /// The authority that it trusts, PEM. Two, one after the other, while the mesh changes from
-        /// one to the next.
-        ca: PathBuf = or(r#""ca.pem""#),
-        /// Its certificate, PEM.
-        cert: PathBuf = or(r#""node.pem""#),
-        /// The certificate's private key, PEM. Only its owner may read the file.
-        key: PathBuf = or(r#""node.key.pem""#),
-        /// Serial numbers of certificates that are revoked, one a line, in hexadecimal; `hearth
-        /// admin ca revoke` adds to it. A reload closes the links that such certificates have
-        /// proven.
-        revoked: Option<PathBuf> = may(r#""revoked.txt""#),
-        /// Features that this node does not tell and does not use, as if its program did not know
-        /// them. While some are withheld by all nodes, the program of before can still be started
-        /// again. Known: "moves".
-        withhold_features: Vec<Feature> = or("[]"),
+        /// UDP listen address. Defaults to all interfaces and this node's port in nodes.toml.
+        bind: Option<SocketAddr> = optional(r#""0.0.0.0:7400""#),
+        /// Certificate of the mesh CA (PEM). During a CA rotation, the file holds both the old and
+        /// the new one.
+        ca: PathBuf = default(r#""ca.pem""#),
+        /// This node's certificate (PEM).
+        cert: PathBuf = default(r#""node.pem""#),
+        /// Private key for `cert` (PEM). The file must be readable only by its owner.
+        key: PathBuf = default(r#""node.key.pem""#),
+        /// File with the serial numbers of revoked certificates, one per line in hexadecimal, as
+        /// written by `hearth admin ca revoke`. A reload closes the links that use them. This path is
+        /// relative to the working directory.
+        revoked: Option<PathBuf> = optional(r#""revoked.txt""#),
+        /// Protocol features, such as "moves", that this node neither advertises nor uses. While all
+        /// nodes withhold the features of a new version, you can roll back to the previous one.
+        withhold_features: Vec<Feature> = default("[]"),
     }
 }
 
-config::section! {
-    /// For operators and their tools: /healthz, /readyz, /status, /metrics; POST /drain, /undrain,
-    /// /reload.
+section! {
+    /// The admin listener: /healthz, /readyz, /status, /metrics, the console, and POST /drain,
+    /// /undrain and /reload.
+    #[derive(Clone, Debug)]
     pub(crate) struct AdminSection {
-        /// Where it listens (TCP). Not for clients: let nobody but operators reach it.
-        bind: SocketAddr = or(r#""127.0.0.1:9400""#),
-        /// Whoever shows what stands in this file, as a Bearer, may drain the node and reload it.
-        /// Left out: nobody may, and signals remain. Only its owner may read the file.
-        token_file: Option<PathBuf> = may(r#""admin.token""#),
-        /// Names under which people open /console/ and /status, beside IP addresses, localhost and
-        /// this node's host in nodes.toml. Other names are refused; probes and scrapes may use any.
-        hosts: Vec<String> = or("[]"),
+        /// TCP listen address. Make it reachable only by operators.
+        bind: SocketAddr = default(r#""127.0.0.1:9400""#),
+        /// File with the bearer token that authorizes admin commands. If unset, they are disabled and
+        /// only signals control the node. The file must be readable only by its owner.
+        token_file: Option<PathBuf> = optional(r#""admin.token""#),
+        /// Host names allowed for /console/ and /status, in addition to IP addresses, localhost and
+        /// this node's host in nodes.toml. Health probes and /metrics accept any host name.
+        hosts: Vec<String> = default("[]"),
     }
 }
 
-config::section! {
-    /// What it writes to stderr.
+section! {
+    /// Logging to stderr.
+    #[derive(Clone, Debug)]
     pub(crate) struct LogSection {
-        /// "json", an object a line, or "text".
-        format: LogFormat = or(r#""json""#),
-        /// How much: error, warn, info, debug, trace; also per part, such as
-        /// "info,hearth_mesh=debug". The variable HEARTH_LOG comes first. `scylla` is the driver of
-        /// the store: it repeats every second what the node says once.
-        level: String = or(r#""info,scylla=off""#),
+        /// "json" (one object per line) or "text".
+        format: LogFormat = default(r#""json""#),
+        /// Log filter: error, warn, info, debug or trace, optionally per module, as in
+        /// "info,hearth_mesh=debug". The `HEARTH_LOG` environment variable overrides it. The default
+        /// silences the CQL driver, which repeats every second what the node logs once.
+        level: String = default(r#""info,scylla=off""#),
     }
 }
 
-config::section! {
-    /// How it ends when it is asked to (SIGTERM, Ctrl-C).
+section! {
+    /// Graceful shutdown on SIGTERM or Ctrl-C.
+    #[derive(Clone, Debug)]
     pub(crate) struct ShutdownSection {
-        /// Its shards or sessions have so long to go elsewhere. Nothing that was acknowledged is
-        /// lost when they do not.
-        drain_seconds: u64 = or("30"),
-        /// Then its tasks have so long to end.
-        stop_seconds: u64 = or("5"),
+        /// Time allowed for shards or sessions to move to other nodes. No acknowledged data is lost
+        /// if it expires.
+        drain_seconds: u64 = default("30"),
+        /// Time allowed for tasks to stop after the drain.
+        stop_seconds: u64 = default("5"),
     }
 }
 
-config::section! {
-    /// The cluster, ScyllaDB or Cassandra, with a datacenter in each region. Which of the two it
-    /// is, is found out.
+section! {
+    /// The ScyllaDB or Cassandra cluster, with one datacenter per region. The database type is
+    /// detected automatically.
+    #[derive(Clone, Debug)]
     pub(crate) struct StoreSection {
-        /// host or host:port of some servers, best of this region; the others are found by
-        /// themselves.
-        contact_points: Vec<String> = must(r#"["10.0.0.21:9042", "10.0.0.22:9042"]"#),
-        /// What the cluster calls the datacenter of each region.
-        datacenters: BTreeMap<String, String> = must(r#"{ eu-west = "dc1", us-east = "dc2", ap-south = "dc3" }"#),
-        /// Copies in each datacenter. With three a region bears the loss of a server.
-        copies: NonZeroUsize = or("3"),
-        /// Before the names of all keyspaces, for several meshes in one cluster: letters, digits,
-        /// underscores.
-        prefix: String = or(r#""""#),
-        /// The role that it logs in as. Left out: the cluster asks for no password.
-        user: Option<String> = may(r#""hearth""#),
-        /// The file with the role's password. Only its owner may read it. A reload takes another.
-        password_file: Option<PathBuf> = may(r#""store.password""#),
-        /// The authority of the servers' certificates, PEM. Left out: connections are not
-        /// encrypted.
-        tls_ca: Option<PathBuf> = may(r#""store-ca.pem""#),
-        /// A name that all of their certificates have. Left out: each has the address at which the
-        /// server is reached.
-        tls_name: Option<String> = may(r#""store.example.org""#),
-        /// The certificate that it shows them, PEM, leaf first, if they ask for one.
-        tls_cert: Option<PathBuf> = may(r#""store-client.pem""#),
-        /// The certificate's private key, PEM. Only its owner may read the file.
-        tls_key: Option<PathBuf> = may(r#""store-client.key.pem""#),
-        /// Requests on their way at once.
-        in_flight_max: NonZeroUsize = or("256"),
-        /// Requests that may wait; more are refused at once, unsent.
-        waiting_max: NonZeroUsize = or("4096"),
-        /// Whether to look, before it starts, that keyspaces, tables and servers are as they must
-        /// be, and to refuse otherwise.
-        check: bool = or("true"),
-        /// At the start the cluster has so long to answer.
-        wait_seconds: u64 = or("60"),
+        /// Initial servers as host or host:port, preferably in this region. The others are
+        /// discovered.
+        contact_points: Vec<String> = required(r#"["10.0.0.21:9042", "10.0.0.22:9042"]"#),
+        /// The cluster's datacenter name for each region.
+        datacenters: BTreeMap<String, String> = required(r#"{ eu-west = "dc1", us-east = "dc2", ap-south = "dc3" }"#),
+        /// Replication factor per datacenter. With 3, a region tolerates the loss of one server.
+        copies: NonZeroUsize = default("3"),
+        /// Prefix for keyspace names, so that several meshes can share a cluster. Letters, digits and
+        /// underscores only.
+        prefix: String = default(r#""""#),
+        /// Role to log in as. If unset, the node does not authenticate.
+        user: Option<String> = optional(r#""hearth""#),
+        /// File with the role's password, read again on reload. It must be readable only by its
+        /// owner.
+        password_file: Option<PathBuf> = optional(r#""store.password""#),
+        /// CA certificate for verifying the servers (PEM). If unset, connections are not encrypted.
+        tls_ca: Option<PathBuf> = optional(r#""store-ca.pem""#),
+        /// Name to verify in every server certificate. Defaults to the server's address.
+        tls_name: Option<String> = optional(r#""store.example.org""#),
+        /// Client certificate chain (PEM, leaf first), if the servers require one.
+        tls_cert: Option<PathBuf> = optional(r#""store-client.pem""#),
+        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        tls_key: Option<PathBuf> = optional(r#""store-client.key.pem""#),
+        /// Maximum number of concurrent requests.
+        in_flight_max: NonZeroUsize = default("256"),
+        /// Maximum number of queued requests. Further requests fail immediately without being sent.
+        waiting_max: NonZeroUsize = default("4096"),
+        /// Whether to verify keyspaces, tables and server settings at startup, and exit if they are
+        /// wrong.
+        check: bool = default("true"),
+        /// How long to wait for the cluster at startup.
+        wait_seconds: u64 = default("60"),
+    }
+    validate StoreSection::validate;
+}
+
+impl StoreSection {
+    fn validate(&self, table: &Table<'_>) {
+        let (user, password) = (("user", &self.user), ("password_file", &self.password_file));
+        let (cert, key) = (("tls_cert", &self.tls_cert), ("tls_key", &self.tls_key));
+        requires(table, user, password);
+        requires(table, password, user);
+        requires(table, cert, key);
+        requires(table, key, cert);
+        requires(table, cert, ("tls_ca", &self.tls_ca));
+        requires(table, ("tls_name", &self.tls_name), ("tls_ca", &self.tls_ca));
     }
 }
 
-config::section! {
+section! {
     /// Push, search, media, hooks and moderation.
+    #[derive(Clone, Debug)]
     pub(crate) struct ServicesSection {
-        /// The services that this node runs, a section each (docs/services.md). Left out: none.
-        file: Option<PathBuf> = may(r#""services.toml""#),
+        /// File with one section for each service that this node runs. If unset, it runs none.
+        file: Option<PathBuf> = optional(r#""services.toml""#),
     }
 }
 
-config::section! {
-    /// Clients.
+section! {
+    /// The client listener.
+    #[derive(Clone, Debug)]
     pub(crate) struct EdgeSection {
-        /// Where they come in (TCP): the url of this node's entry in nodes.toml leads here.
-        bind: SocketAddr = or(r#""0.0.0.0:8080""#),
-        /// The certificate that it shows them, PEM, leaf first. Left out: they come without TLS.
-        tls_cert: Option<PathBuf> = may(r#""edge.pem""#),
-        /// The certificate's private key, PEM. Only its owner may read the file.
-        tls_key: Option<PathBuf> = may(r#""edge.key.pem""#),
-        /// Secrets of 32 characters or more, one a line, at most four, the same on all edges of a
-        /// region: openssl rand -hex 32. The first one seals session tickets, all of them open
-        /// such, so that a client can return to any of these edges. Left out: only to this one.
-        /// Only its owner may read the file.
-        tls_tickets: Option<PathBuf> = may(r#""tickets.secret""#),
-        /// Proxies in front of this edge: addresses or networks, such as ["10.0.0.0/8"]. They tell
-        /// for whom they speak, and nobody else is believed.
-        proxies: Vec<Network> = or("[]"),
-        /// How: "proxy-v2", a PROXY protocol header, version 2, without which a proxy's connection
-        /// is closed; or "x-forwarded-for".
-        proxies_tell: Tell = or(r#""proxy-v2""#),
-        /// When the edge drains, its sessions are asked to leave one after the other over this
-        /// time.
-        spread_seconds: u64 = or("10"),
-        /// Web pages that may use this edge, beside those at the urls of all edges: their origins,
-        /// such as "https://chat.example.org". "*" is any page.
-        origins: Vec<Origin> = or("[]"),
+        /// TCP listen address. This node's `url` in nodes.toml must lead here.
+        bind: SocketAddr = default(r#""0.0.0.0:8080""#),
+        /// Server certificate chain (PEM, leaf first). If unset, clients connect without TLS.
+        tls_cert: Option<PathBuf> = optional(r#""edge.pem""#),
+        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        tls_key: Option<PathBuf> = optional(r#""edge.key.pem""#),
+        /// File with up to four TLS session ticket secrets, one per line, of at least 32 characters
+        /// each (`openssl rand -hex 32`). The first encrypts new tickets and all of them decrypt. Use
+        /// the same file on all edges of a region so that clients can resume at any of them. The file
+        /// must be readable only by its owner.
+        tls_tickets: Option<PathBuf> = optional(r#""tickets.secret""#),
+        /// Addresses or networks of trusted proxies, such as "10.0.0.0/8". Only these can report a
+        /// client's address.
+        proxies: Vec<Network> = default("[]"),
+        /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With "proxy-v2",
+        /// a proxy connection without a PROXY protocol version 2 header is closed.
+        proxies_tell: Tell = default(r#""proxy-v2""#),
+        /// When the edge drains, it spreads the disconnection of its sessions over this time. Must be
+        /// less than `drain_seconds`.
+        spread_seconds: u64 = default("10"),
+        /// Web origins allowed to use this edge (CORS), such as "https://chat.example.org", in
+        /// addition to the URLs of all edges. "*" allows any origin.
+        origins: Vec<Origin> = default("[]"),
+    }
+    validate EdgeSection::validate;
+}
+
+impl EdgeSection {
+    fn validate(&self, table: &Table<'_>) {
+        let (cert, key) = (("tls_cert", &self.tls_cert), ("tls_key", &self.tls_key));
+        requires(table, cert, key);
+        requires(table, key, cert);
     }
 }
 
-config::section! {
-    /// Whom it believes, beside the identity providers that the world names for its tenants.
+section! {
+    /// Token keys of the mesh itself. Identity providers are configured in the world file.
+    #[derive(Clone, Debug)]
     pub(crate) struct AuthSection {
-        /// The folder with stream.pem, which signs stream tokens: the same on all edges (hearth
-        /// admin keys init).
-        keys: PathBuf = or(r#""keys""#),
-        /// Whether tokens signed with dev.pem of that folder are good, for any user of any tenant:
-        /// for tests only.
-        dev_tokens: bool = or("false"),
+        /// Directory with stream.pem, the key that signs stream tokens. Create it with
+        /// `hearth admin keys init` and use the same key on all edges.
+        keys: PathBuf = default(r#""keys""#),
+        /// Whether to accept tokens signed with dev.pem in that directory. That key can impersonate
+        /// any user of any tenant, so enable this only for testing.
+        dev_tokens: bool = default("false"),
     }
 }
 
-config::section! {
-    /// By which the edges of this region tell each other what they can do without: which sessions
-    /// and devices their users have, how much each has asked, and pages of recent history. Redis 7
-    /// or later. When a server is away or was wiped, sessions and messages go on.
+section! {
+    /// Redis 7 or later, in which the edges of a region share the session registry, rate-limit
+    /// counters and cached history pages. Sessions and messaging continue if it is down or flushed.
+    #[derive(Clone, Debug)]
     pub(crate) struct RedisSection {
-        /// host:port of the server of each zone; with a cluster, of some of its servers. No two zones
-        /// share one. For a zone that is left out, each edge counts for itself.
-        zones: BTreeMap<String, Vec<String>> = or("{}"),
-        /// Whether each of them is a cluster.
-        cluster: bool = or("false"),
-        /// The user that it logs in as. Left out: the default user.
-        user: Option<String> = may(r#""hearth""#),
-        /// The file with the user's password. Only its owner may read it. Left out: it does not log
-        /// in.
-        password_file: Option<PathBuf> = may(r#""redis.password""#),
-        /// The authority of the servers' certificates, PEM. Left out: connections are not
-        /// encrypted.
-        tls_ca: Option<PathBuf> = may(r#""redis-ca.pem""#),
-        /// The certificate that it shows them, PEM, leaf first, if they ask for one.
-        tls_cert: Option<PathBuf> = may(r#""redis-client.pem""#),
-        /// The certificate's private key, PEM. Only its owner may read the file.
-        tls_key: Option<PathBuf> = may(r#""redis-client.key.pem""#),
+        /// For each zone, the host:port of its server, or of some cluster nodes. Zones must not share
+        /// a server. For an unlisted zone, each edge keeps this state locally.
+        zones: BTreeMap<String, Vec<String>> = default("{}"),
+        /// Whether the servers run Redis Cluster.
+        cluster: bool = default("false"),
+        /// User to log in as. Defaults to the Redis default user.
+        user: Option<String> = optional(r#""hearth""#),
+        /// File with the user's password. If unset, the edge does not authenticate. The file must be
+        /// readable only by its owner.
+        password_file: Option<PathBuf> = optional(r#""redis.password""#),
+        /// CA certificate for verifying the servers (PEM). If unset, connections are not encrypted.
+        tls_ca: Option<PathBuf> = optional(r#""redis-ca.pem""#),
+        /// Client certificate chain (PEM, leaf first), if the servers require one.
+        tls_cert: Option<PathBuf> = optional(r#""redis-client.pem""#),
+        /// Private key for `tls_cert` (PEM). The file must be readable only by its owner.
+        tls_key: Option<PathBuf> = optional(r#""redis-client.key.pem""#),
+    }
+    validate RedisSection::validate;
+}
+
+impl RedisSection {
+    fn validate(&self, table: &Table<'_>) {
+        let (cert, key) = (("tls_cert", &self.tls_cert), ("tls_key", &self.tls_key));
+        requires(table, cert, key);
+        requires(table, key, cert);
+        requires(table, cert, ("tls_ca", &self.tls_ca));
+        requires(table, ("user", &self.user), ("password_file", &self.password_file));
     }
 }
 
-/// What both kinds of nodes are told.
-#[derive(Clone, Debug)]
-pub(crate) struct Common {
-    /// The file itself.
-    pub(crate) file: PathBuf,
-    pub(crate) who: WhoSection,
-    pub(crate) mesh: MeshSection,
-    pub(crate) admin: AdminSection,
-    pub(crate) log: LogSection,
-    pub(crate) shutdown: ShutdownSection,
+/// Reports an error if the first key is set and the second is not.
+fn requires<A, B>(table: &Table<'_>, given: (&str, &Option<A>), needed: (&str, &Option<B>)) {
+    if let ((given, Some(_)), (needed, None)) = (given, needed) {
+        let problem = format!("{given} requires {needed}{}", table.location());
+        table.error(problem, format!("set {needed}, or remove {given}"));
+    }
+}
+
+section! {
+    /// The sections that all node roles share.
+    #[derive(Clone, Debug)]
+    pub(crate) struct Common {
+        who: IdentitySection = inline(),
+        mesh: MeshSection = nested(),
+        admin: AdminSection = nested(),
+        log: LogSection = nested(),
+        shutdown: ShutdownSection = nested(),
+    }
+    internal {
+        /// The path of the configuration file.
+        file: PathBuf = PathBuf::new(),
+    }
 }
 
 impl Common {
-    /// With all paths as they are for this process.
-    fn read(path: &Path, file: &mut File<'_>) -> Option<Self> {
-        let (who, mesh, admin) = (file.top(), file.section("mesh"), file.section("admin"));
-        let (log, shutdown) = (file.section("log"), file.section("shutdown"));
-        let (mut who, mut mesh, mut admin): (WhoSection, MeshSection, AdminSection) =
-            (who?, mesh?, admin?);
-        let paths = [&mut who.world, &mut who.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
-        for relative in paths.into_iter().chain(&mut admin.token_file) {
-            *relative = beside(path, relative);
+    /// Resolves its own paths and `others` relative to the configuration file.
+    fn resolve_paths<'a>(&'a mut self, file: &Path, others: impl Iterator<Item = &'a mut PathBuf>) {
+        file.clone_into(&mut self.file);
+        let Self { who, mesh, admin, .. } = self;
+        let own = [&mut who.world, &mut who.nodes, &mut mesh.ca, &mut mesh.cert, &mut mesh.key];
+        for path in own.into_iter().chain(&mut admin.token_file).chain(others) {
+            *path = config::resolve_path(file, path);
         }
-        Some(Self { file: path.to_owned(), who, mesh, admin, log: log?, shutdown: shutdown? })
     }
 }
 
-/// A core's file, or a worker's.
-#[derive(Clone, Debug)]
-pub(crate) struct CoreConfig {
-    pub(crate) common: Common,
-    pub(crate) store: StoreSection,
-    pub(crate) services: ServicesSection,
-    pub(crate) limits: CoreLimits,
+section! {
+    /// The configuration of a core or a worker.
+    #[derive(Clone, Debug)]
+    pub(crate) struct CoreConfig {
+        common: Common = inline(),
+        store: StoreSection = nested(),
+        services: ServicesSection = nested(),
+        limits: core_region::Limits = nested(),
+    }
 }
 
 impl CoreConfig {
-    /// Reads it.
-    ///
-    /// # Errors
-    /// Everything that is wrong with it, each with its line and the cure.
     pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
-        config::read(path, |file| {
-            let (common, store) = (Common::read(path, file), file.section("store"));
-            let (limits, services) = (file.section("limits"), file.section("services"));
-            let (mut store, mut services): (StoreSection, ServicesSection) = (store?, services?);
-            let (needs, add) = ("stand together or not at all", "add the one that is missing");
-            for (stands, what) in [
-                (store.user.is_some() == store.password_file.is_some(), "user and password_file"),
-                (store.tls_cert.is_some() == store.tls_key.is_some(), "tls_cert and tls_key"),
-            ] {
-                if !stands {
-                    file.refuse(1, format!("[store] {what} {needs}"), add.to_owned());
-                }
-            }
-            if store.tls_ca.is_none() && (store.tls_name.is_some() || store.tls_cert.is_some()) {
-                let problem = "[store] tls_name and tls_cert are good for nothing without tls_ca";
-                let cure = "name the file with the authority of the servers' certificates";
-                file.refuse(1, problem.to_owned(), cure.to_owned());
-            }
-            let files = [
-                &mut store.password_file,
-                &mut store.tls_ca,
-                &mut store.tls_cert,
-                &mut store.tls_key,
-                &mut services.file,
-            ];
-            for relative in files.into_iter().flatten() {
-                *relative = beside(path, relative);
-            }
-            Some(Self { common: common?, store, services, limits: limits? })
-        })
+        let mut config: Self = config::load(path, |root| root.read())?;
+        let Self { common, store, services, .. } = &mut config;
+        let StoreSection { password_file, tls_ca, tls_cert, tls_key, .. } = store;
+        let files = [password_file, tls_ca, tls_cert, tls_key, &mut services.file];
+        common.resolve_paths(path, files.into_iter().flatten());
+        Ok(config)
     }
 }
 
-/// An edge's file.
-#[derive(Clone, Debug)]
-pub(crate) struct EdgeConfig {
-    pub(crate) common: Common,
-    pub(crate) edge: EdgeSection,
-    pub(crate) auth: AuthSection,
-    pub(crate) redis: RedisSection,
-    pub(crate) limits: EdgeLimits,
+section! {
+    /// The configuration of an edge.
+    #[derive(Clone, Debug)]
+    pub(crate) struct EdgeConfig {
+        common: Common = inline(),
+        edge: EdgeSection = nested(),
+        auth: AuthSection = nested(),
+        redis: RedisSection = nested(),
+        limits: edge::Limits = nested(),
+    }
+    validate EdgeConfig::validate;
 }
 
 impl EdgeConfig {
-    /// Reads it.
-    ///
-    /// # Errors
-    /// Everything that is wrong with it, each with its line and the cure.
     pub(crate) fn read(path: &Path) -> Result<Self, LoadError> {
-        config::read(path, |file| {
-            let (common, edge, auth) =
-                (Common::read(path, file), file.section("edge"), file.section("auth"));
-            let (redis, limits) = (file.section("redis"), file.section("limits"));
-            let (common, mut edge, mut auth): (Common, EdgeSection, AuthSection) =
-                (common?, edge?, auth?);
-            let mut redis: RedisSection = redis?;
-            let drain = common.shutdown.drain_seconds;
-            if edge.spread_seconds >= drain {
-                let problem = format!(
-                    "[edge] spread_seconds = {} leaves no time to end",
-                    edge.spread_seconds
-                );
-                let cure = format!("write less than [shutdown] drain_seconds = {drain}");
-                file.refuse(1, problem, cure);
-            }
-            if edge.tls_cert.is_some() != edge.tls_key.is_some() {
-                let problem = "[edge] tls_cert and tls_key stand together or not at all";
-                file.refuse(1, problem.to_owned(), "add the one that is missing".to_owned());
-            }
-            let paths = [&mut edge.tls_cert, &mut edge.tls_key, &mut edge.tls_tickets];
-            for relative in paths.into_iter().flatten() {
-                *relative = beside(path, relative);
-            }
-            auth.keys = beside(path, &auth.keys);
-            let add = "add the one that is missing";
-            for (stands, problem) in [
-                (
-                    redis.tls_cert.is_some() == redis.tls_key.is_some(),
-                    "tls_cert and tls_key stand together or not at all",
-                ),
-                (redis.user.is_none() || redis.password_file.is_some(), "user needs password_file"),
-                (redis.tls_cert.is_none() || redis.tls_ca.is_some(), "tls_cert needs tls_ca"),
-            ] {
-                if !stands {
-                    file.refuse(1, format!("[redis] {problem}"), add.to_owned());
-                }
-            }
-            let files = [
-                &mut redis.password_file,
-                &mut redis.tls_ca,
-                &mut redis.tls_cert,
-                &mut redis.tls_key,
-            ];
-            for relative in files.into_iter().flatten() {
-                *relative = beside(path, relative);
-            }
-            Some(Self { common, edge, auth, redis, limits: limits? })
-        })
+        let mut config: Self = config::load(path, |root| root.read())?;
+        let Self { common, edge, auth, redis, .. } = &mut config;
+        let RedisSection { password_file, tls_ca, tls_cert, tls_key, .. } = redis;
+        let files = [&mut edge.tls_cert, &mut edge.tls_key, &mut edge.tls_tickets];
+        let files = files.into_iter().chain([password_file, tls_ca, tls_cert, tls_key]);
+        common.resolve_paths(path, files.flatten().chain([&mut auth.keys]));
+        Ok(config)
+    }
+
+    fn validate(&self, table: &Table<'_>) {
+        let (spread, drain) = (self.edge.spread_seconds, self.common.shutdown.drain_seconds);
+        if spread >= drain {
+            table.error(
+                format!("[edge] spread_seconds = {spread} leaves no time to finish draining"),
+                format!("use a value below [shutdown] drain_seconds = {drain}"),
+            );
+        }
     }
 }
 
@@ -382,51 +368,34 @@ impl Role {
     }
 }
 
-/// The example of a core's file.
+/// Returns an example `core.toml`.
 #[must_use]
 pub fn core_example() -> String {
-    let head = "A core: sequences, persists, feeds.  hearth core --config core.toml";
-    let own = [
-        Shape::of::<StoreSection>("[store]"),
-        Shape::of::<ServicesSection>("[services]"),
-        Shape::of::<CoreLimits>("[limits]"),
-    ];
-    example(head, &[&common_shapes()[..], &own].concat())
+    let intro = "Configuration of a core node, which orders, stores and distributes messages.\n\
+                 Usage: hearth core --config core.toml";
+    config::example(intro, CoreConfig::FIELDS)
 }
 
-/// The example of a worker's file.
+/// Returns an example `worker.toml`.
 #[must_use]
 pub fn worker_example() -> String {
-    let head = "A worker: runs services outside the cores.  hearth worker --config worker.toml";
-    let own = [Shape::of::<StoreSection>("[store]"), Shape::of::<ServicesSection>("[services]")];
-    example(head, &[&common_shapes()[..], &own].concat())
+    let intro = "Configuration of a worker node, which runs services outside the cores.\n\
+                 Usage: hearth worker --config worker.toml";
+    let without_limits = &CoreConfig::FIELDS[..CoreConfig::FIELDS.len() - 1];
+    config::example(intro, without_limits)
         .replace("eu-west/core/1", "eu-west/worker/1")
-        .replace("\n#file =", "\nfile =")
+        .replace("#file = \"services.toml\"  # optional", "file = \"services.toml\"")
 }
 
-/// The example of an edge's file.
+/// Returns an example `edge.toml`.
 #[must_use]
 pub fn edge_example() -> String {
-    let head = "An edge: where clients connect.  hearth edge --config edge.toml";
-    let own = [
-        Shape::of::<EdgeSection>("[edge]"),
-        Shape::of::<AuthSection>("[auth]"),
-        Shape::of::<RedisSection>("[redis]"),
-        Shape::of::<EdgeLimits>("[limits]"),
-    ];
-    example(head, &[&common_shapes()[..], &own].concat())
-        .replace("eu-west/core/1", "eu-west/edge/1")
+    let intro = "Configuration of an edge node, which accepts client connections.\n\
+                 Usage: hearth edge --config edge.toml";
+    config::example(intro, EdgeConfig::FIELDS).replace("eu-west/core/1", "eu-west/edge/1")
 }
 
-fn common_shapes() -> [Shape; 5] {
-    [
-        Shape::of::<WhoSection>(""),
-        Shape::of::<MeshSection>("[mesh]"),
-        Shape::of::<AdminSection>("[admin]"),
-        Shape::of::<LogSection>("[log]"),
-        Shape::of::<ShutdownSection>("[shutdown]"),
-    ]
-}
-
+#[cfg(test)]
+mod generated;
 #[cfg(test)]
 mod tests;

@@ -187,7 +187,7 @@ async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_re
     let why = || format!("{:#}", folder.process().err().unwrap());
     let says = |wanted: &str| assert!(why().contains(wanted), "{} is not {wanted}", why());
     folder.write("edge.toml", &edge.replace("[edge]\n", "[edge]\ntls_cert = \"edge.pem\"\n"));
-    says("stand together or not at all");
+    says("tls_cert requires tls_key");
     let tls =
         "[edge]\ntls_cert = \"edge.pem\"\ntls_key = \"edge.key.pem\"\ntls_tickets = \"tickets\"\n";
     folder.write("edge.toml", &edge.replace("[edge]\n", tls));

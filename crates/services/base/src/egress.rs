@@ -21,7 +21,6 @@ use net::Net;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::{ClientConfig, RootCertStore};
-use serde::Deserialize;
 use topology::World;
 use wire::command::Refusal;
 use wire::{ErrorCode, ZoneId};
@@ -37,16 +36,19 @@ const IDLE_CONNECTIONS_PER_HOST: usize = 32;
 
 type Client = hyper_util::client::legacy::Client<HttpsConnector<Connector>, Full<Bytes>>;
 
-/// The section `[egress]`.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// Private networks that users' URLs may reach, also without TLS.
-    pub allow: Option<Vec<IpNet>>,
-    /// Authorities beside the system's, PEM.
-    pub ca_files: Vec<PathBuf>,
-    /// By zone, the only hosts that get its data: `host` or `*.domain`. A zone left out: any host.
-    pub zones: BTreeMap<String, Vec<String>>,
+config::section! {
+    /// Restrictions on the outgoing HTTP requests of all services.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Private networks that user-supplied URLs may reach, even without TLS. In `hearth up`, the
+        /// default is loopback.
+        allow: Option<Vec<IpNet>> = optional(r#"["10.8.0.0/16"]"#),
+        /// CA certificates (PEM) to trust in addition to the system's.
+        ca_files: Vec<PathBuf> = default("[]"),
+        /// For each zone, the only hosts that may receive its data, as `host` or `*.domain`. An
+        /// unlisted zone may use any host.
+        zones: BTreeMap<String, Vec<String>> = default("{}"),
+    }
 }
 
 /// Who chose a URL.

@@ -18,7 +18,6 @@ use std::num::{NonZeroU32, NonZeroU64};
 use std::sync::Arc;
 
 use async_trait::async_trait;
-use serde::Deserialize;
 use service::{Call, Handler, Reply, Service, Site, StartError};
 use wire::ErrorCode;
 use wire::command::{Actor, Refusal};
@@ -29,25 +28,16 @@ use outgoing::{Dispatcher, Outgoing};
 /// The role that manages bots and subscriptions to a whole tenant.
 const ADMIN: &[&str] = &["tenant_admin"];
 
-/// The section `[hooks]` of `services.toml`.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// Posts of one incoming hook in a minute, at one node.
-    pub posts_per_minute: NonZeroU32,
-    /// The longest pause between two attempts of a delivery.
-    pub retry_pause_ms_max: NonZeroU64,
-    /// An older event becomes a dead letter when an attempt fails.
-    pub retry_window_s: u64,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            posts_per_minute: NonZeroU32::new(100).expect("it is not zero"),
-            retry_pause_ms_max: NonZeroU64::new(300_000).expect("it is not zero"),
-            retry_window_s: 24 * 3_600,
-        }
+config::section! {
+    /// Incoming webhooks, outgoing webhooks and bots.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Rate limit for each incoming webhook at one node.
+        posts_per_minute: NonZeroU32 = default("100"),
+        /// Maximum backoff between attempts to deliver an event.
+        retry_pause_ms_max: NonZeroU64 = default("300000"),
+        /// An event older than this many seconds becomes a dead letter when an attempt fails.
+        retry_window_s: u64 = default("86400"),
     }
 }
 

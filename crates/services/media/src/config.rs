@@ -7,62 +7,44 @@ use serde::Deserialize;
 use topology::World;
 use wire::TenantId;
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// Largest file.
-    pub bytes_max: u64,
-    /// Largest image file. An image is held in memory while it is checked.
-    pub image_bytes_max: u64,
-    /// Largest image, width times height.
-    pub image_pixels_max: u64,
-    /// A file is rejected when its detected type starts with one of these.
-    pub denied_types: Vec<String>,
-    /// The quota of a tenant that `quotas` does not name. None: no limit.
-    pub quota_bytes: Option<u64>,
-    /// Bytes, by tenant.
-    pub quotas: BTreeMap<TenantId, u64>,
-    /// Files that one user may announce at one node in a day (UTC).
-    pub user_files_per_day: u32,
-    /// The same for their bytes.
-    pub user_bytes_per_day: u64,
-    /// How long a signed URL is valid.
-    pub url_ttl_s: u32,
-    /// How long a file stays that no message and no avatar uses.
-    pub orphan_ttl_s: u32,
-    /// Pause between two sweeps.
-    pub sweep_interval_s: u32,
-    /// None: files are not scanned.
-    pub scanner: Option<ScannerConfig>,
-    /// A zone and region without a bucket use the region's folder.
-    #[serde(rename = "bucket")]
-    pub buckets: Vec<BucketConfig>,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            bytes_max: 1 << 30,
-            image_bytes_max: 64 << 20,
-            image_pixels_max: 64_000_000,
-            denied_types: Vec::new(),
-            quota_bytes: None,
-            quotas: BTreeMap::new(),
-            user_files_per_day: 5_000,
-            user_bytes_per_day: 20 << 30,
-            url_ttl_s: 300,
-            orphan_ttl_s: 24 * 60 * 60,
-            sweep_interval_s: 300,
-            scanner: None,
-            buckets: Vec::new(),
-        }
+config::section! {
+    /// File uploads.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Maximum file size.
+        bytes_max: u64 = default("1073741824"),
+        /// Maximum size of an image file. Images are held in memory while they are checked.
+        image_bytes_max: u64 = default("67108864"),
+        /// Maximum width times height of an image.
+        image_pixels_max: u64 = default("64000000"),
+        /// Rejects a file if its detected media type starts with one of these strings.
+        denied_types: Vec<String> = default("[]"),
+        /// Storage quota for each tenant that is not in `quotas`. Unlimited if unset.
+        quota_bytes: Option<u64> = optional("107374182400"),
+        /// Storage quota in bytes by tenant.
+        quotas: BTreeMap<TenantId, u64> = default("{}"),
+        /// Maximum number of uploads that a user can start at one node per day (UTC).
+        user_files_per_day: u32 = default("5000"),
+        /// Maximum total size of those uploads.
+        user_bytes_per_day: u64 = default("21474836480"),
+        /// Lifetime of a signed URL in seconds.
+        url_ttl_s: u32 = default("300"),
+        /// Seconds to keep a file that no message or avatar refers to.
+        orphan_ttl_s: u32 = default("86400"),
+        /// Seconds between sweeps for unreferenced files.
+        sweep_interval_s: u32 = default("300"),
+        /// Malware scanner. With `kind = "clamd"`, files are streamed to `host` and `port`. With
+        /// `kind = "http"`, they are posted to `url`, which must return `{"clean": true}` or
+        /// `{"clean": false}`. If unset, files are not scanned.
+        scanner: Option<ScannerConfig> = optional(r#"{ kind = "clamd", host = "127.0.0.1", port = 3310 }"#),
+        buckets as "bucket": Vec<BucketConfig> = nested(),
     }
 }
 
 impl Config {
     pub(crate) fn check(&self, world: &World) -> Result<(), String> {
         if [self.url_ttl_s, self.orphan_ttl_s, self.sweep_interval_s].contains(&0) {
-            return Err("url_ttl_s, orphan_ttl_s and sweep_interval_s are at least 1".into());
+            return Err("url_ttl_s, orphan_ttl_s and sweep_interval_s must be at least 1".into());
         }
         if let Some(ScannerConfig::Http { url }) = &self.scanner {
             url.parse::<http::Uri>().map_err(|error| format!("scanner: {error}"))?;
@@ -83,17 +65,21 @@ pub enum ScannerConfig {
     Http { url: String },
 }
 
-/// Holds the files that the tenants of one zone upload in one region.
-#[derive(Clone, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub struct BucketConfig {
-    pub zone: String,
-    pub region: String,
-    /// `s3://NAME`, `gs://NAME` or `az://NAME`.
-    pub url: String,
-    /// The keys of `object_store`. They override the provider's environment variables.
-    #[serde(default)]
-    pub options: BTreeMap<String, String>,
+config::section! {
+    /// The object storage bucket for files that one zone's tenants upload in one region. Without a
+    /// bucket, files are stored in the region's local directory.
+    #[derive(Clone)]
+    pub struct BucketConfig {
+        /// Name of the zone.
+        zone: String = required(r#""global""#),
+        /// Name of the region.
+        region: String = required(r#""eu-west""#),
+        /// `s3://NAME`, `gs://NAME` or `az://NAME`.
+        url: String = required(r#""s3://hearth-media""#),
+        /// Configuration keys of the `object_store` crate. They override the provider's environment
+        /// variables.
+        options: BTreeMap<String, String> = default("{}"),
+    }
 }
 
 /// Without the options, which may hold secrets.

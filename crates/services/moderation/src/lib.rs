@@ -22,24 +22,18 @@ mod text;
 
 use std::sync::Arc;
 
-use serde::Deserialize;
 use service::{Service, Site, StartError};
 
 use crate::api::Api;
 use crate::consumer::RuleConsumer;
 use crate::tenants::Tenants;
 
-/// The section `[moderation]`.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// Messages that one user may report within 24 hours; 255 at most.
-    pub reports_per_day: u8,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self { reports_per_day: 100 }
+config::section! {
+    /// Reports and automatic moderation rules.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Maximum number of messages that a user can report within 24 hours.
+        reports_per_day: u8 = default("100") in 0..=u8::MAX,
     }
 }
 

@@ -1,94 +1,86 @@
-//! The section `[push]` of the services file.
+//! The `[push]` section of `services.toml`.
 
 use std::collections::BTreeMap;
 use std::num::{NonZeroU16, NonZeroU32};
 use std::path::PathBuf;
 
-use serde::Deserialize;
+use config::section;
 use wire::TenantId;
 use wire::person::PushPreview;
 
-/// The defaults serve Web Push. FCM and APNs need credentials.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// How long devices may take to say `delivered`. A receipt needs two seconds into the log.
-    pub(crate) grace_ms: u32,
-    pub(crate) budget: Budget,
-    /// The most that pushes of a zone may show, by the zone's name.
-    pub(crate) zones: BTreeMap<String, PushPreview>,
-    pub(crate) webpush: WebPushConfig,
-    pub(crate) fcm: Option<FcmConfig>,
-    pub(crate) apns: Option<ApnsConfig>,
-    pub(crate) tenants: BTreeMap<TenantId, TenantConfig>,
-}
-
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            grace_ms: 5_000,
-            budget: Budget::default(),
-            zones: BTreeMap::new(),
-            webpush: WebPushConfig::default(),
-            fcm: None,
-            apns: None,
-            tenants: BTreeMap::new(),
-        }
+section! {
+    /// Push notifications. Web Push works with the defaults; FCM and APNs need credentials.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// How long to wait for a device's `delivered` receipt before sending a push. A receipt takes
+        /// two seconds to reach the log.
+        grace_ms: u32 = default("5000"),
+        /// For each zone, the most content that a push may reveal: "none", "sender" or "full".
+        zones: BTreeMap<String, PushPreview> = default("{}"),
+        budget: Budget = nested(),
+        webpush: WebPushConfig = nested(),
+        fcm: Option<FcmConfig> = nested(),
+        apns: Option<ApnsConfig> = nested(),
+        tenants: BTreeMap<TenantId, TenantConfig> = nested(),
     }
 }
 
-/// A token bucket for each user, over all of their conversations.
-#[derive(Clone, Copy, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct Budget {
-    pub(crate) burst: NonZeroU16,
-    /// The bucket gains one notification in this time.
-    pub(crate) refill_s: NonZeroU32,
-}
-
-impl Default for Budget {
-    fn default() -> Self {
-        Self {
-            burst: NonZeroU16::new(20).expect("not zero"),
-            refill_s: NonZeroU32::new(30).expect("not zero"),
-        }
+section! {
+    /// A token bucket that limits the notifications of each user across all conversations.
+    #[derive(Clone, Copy, Debug)]
+    pub struct Budget: Default {
+        /// Capacity of the bucket.
+        burst: NonZeroU16 = default("20"),
+        /// Seconds to refill one notification.
+        refill_s: NonZeroU32 = default("30"),
     }
 }
 
-/// A tenant's own apps replace the shared ones.
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct TenantConfig {
-    pub(crate) preview: PushPreview,
-    pub(crate) fcm: Option<FcmConfig>,
-    pub(crate) apns: Option<ApnsConfig>,
+section! {
+    /// Settings for the tenant NAME. Its own FCM and APNs credentials replace the shared ones.
+    #[derive(Clone, Debug)]
+    pub struct TenantConfig: Default {
+        /// The most content that a push may reveal: "none", "sender" or "full".
+        preview: PushPreview = default(r#""full""#),
+        fcm: Option<FcmConfig> = nested(),
+        apns: Option<ApnsConfig> = nested(),
+    }
 }
 
-#[derive(Clone, Debug, Default, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub(crate) struct WebPushConfig {
-    /// The VAPID key: P-256, PKCS #8, PEM. None: each tenant gets a generated key.
-    pub(crate) key_file: Option<PathBuf>,
-    /// The operator's `mailto:` or `https:` address. Apple refuses pushes without a real one.
-    pub(crate) subject: Option<String>,
+section! {
+    /// Web Push.
+    #[derive(Clone, Debug)]
+    pub struct WebPushConfig: Default {
+        /// VAPID private key (P-256, PKCS #8, PEM). If unset, a key is generated for each tenant.
+        key_file: Option<PathBuf> = optional(r#""vapid.pem""#),
+        /// The operator's `mailto:` or `https:` contact address. Apple rejects pushes without a real
+        /// one.
+        subject: Option<String> = optional(r#""mailto:ops@example.org""#),
+    }
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct FcmConfig {
-    /// The JSON key of a service account.
-    pub(crate) service_account_file: PathBuf,
-    /// Replaces Google's server.
-    pub(crate) url: Option<String>,
+section! {
+    /// Credentials for Firebase Cloud Messaging. The section is optional.
+    #[derive(Clone, Debug)]
+    pub struct FcmConfig {
+        /// JSON key file of a service account.
+        service_account_file: PathBuf = required(r#""fcm.json""#),
+        /// Overrides the URL of Google's server.
+        url: Option<String> = optional(r#""https://fcm.example.org""#),
+    }
 }
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct ApnsConfig {
-    /// The `.p8` file of the signing key.
-    pub(crate) key_file: PathBuf,
-    pub(crate) key_id: String,
-    pub(crate) team_id: String,
-    /// Replaces both of Apple's servers.
-    pub(crate) url: Option<String>,
+section! {
+    /// Credentials for the Apple Push Notification service. The section is optional.
+    #[derive(Clone, Debug)]
+    pub struct ApnsConfig {
+        /// The `.p8` file with the signing key.
+        key_file: PathBuf = required(r#""apns.p8""#),
+        /// ID of the signing key.
+        key_id: String = required(r#""ABC123DEFG""#),
+        /// Apple Developer team ID.
+        team_id: String = required(r#""DEF123GHIJ""#),
+        /// Overrides the URLs of both the production and the sandbox server.
+        url: Option<String> = optional(r#""https://apns.example.org""#),
+    }
 }

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use serde::Deserialize;
 use wire::TenantId;
 
 use crate::words::Language;
@@ -11,32 +10,39 @@ use crate::words::Language;
 /// Raise it when the same message gives other terms: every index is then rebuilt.
 const ANALYSIS_VERSION: u32 = 1;
 
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Config {
-    /// For tenants that `languages` does not name.
-    pub language: Language,
-    pub languages: BTreeMap<TenantId, Language>,
-    /// Whether members also find messages from before they joined.
-    pub before_joining: bool,
-    /// The words of an edited or deleted message leave the index files after so many seconds.
-    pub purge_after_s: u32,
-    /// An operator orders a rebuild by changing this number.
-    pub revision: u32,
-    /// By the name of a zone. Other zones use the embedded engine.
-    pub opensearch: BTreeMap<String, Cluster>,
+config::section! {
+    /// Full-text search.
+    #[derive(Clone, Debug)]
+    pub struct Config: Default {
+        /// Stemming language for tenants that are not in `languages`, or "none".
+        language: Language = default(r#""english""#),
+        /// Stemming language by tenant.
+        languages: BTreeMap<TenantId, Language> = default("{}"),
+        /// Whether members can find messages from before they joined.
+        before_joining: bool = default("false"),
+        /// Seconds until the terms of an edited or deleted message are purged from the index files.
+        purge_after_s: u32 = default("86400"),
+        /// Change this number to rebuild the indexes.
+        revision: u32 = default("0"),
+        opensearch: BTreeMap<String, Cluster> = nested(),
+    }
 }
 
-impl Default for Config {
-    fn default() -> Self {
-        Self {
-            language: Language::default(),
-            languages: BTreeMap::new(),
-            before_joining: false,
-            purge_after_s: 86_400,
-            revision: 0,
-            opensearch: BTreeMap::new(),
-        }
+config::section! {
+    /// The OpenSearch cluster of the zone NAME, which must run inside that zone. Other zones use the
+    /// embedded engine.
+    #[derive(Clone, Debug)]
+    pub struct Cluster: Default {
+        /// Base URL of the cluster.
+        url: String = default(r#""""#),
+        /// File that contains `user:password`.
+        credentials_file: Option<PathBuf> = optional(r#""opensearch.credentials""#),
+        /// Prefix for index names. Meshes that share a cluster need different prefixes.
+        prefix: String = default(r#""hearth""#),
+        /// Number of primary shards of a new index.
+        shards: u16 = default("3"),
+        /// Number of replicas of each primary shard.
+        replicas: u16 = default("1"),
     }
 }
 
@@ -48,27 +54,5 @@ impl Config {
     /// An index that was built under another fingerprint is rebuilt.
     pub(crate) fn fingerprint(&self) -> String {
         format!("{:?}", (ANALYSIS_VERSION, self.revision, self.language, &self.languages))
-    }
-}
-
-/// An OpenSearch cluster inside its zone.
-#[derive(Clone, Debug, Deserialize)]
-#[serde(default, deny_unknown_fields)]
-pub struct Cluster {
-    pub url: String,
-    /// Holds `user:password`.
-    pub credentials_file: Option<PathBuf>,
-    /// Starts the names of the indexes. Two meshes on one cluster need different ones.
-    pub prefix: String,
-    /// Primary shards of a new index.
-    pub shards: u16,
-    /// Copies of each, beside the primary.
-    pub replicas: u16,
-}
-
-impl Default for Cluster {
-    fn default() -> Self {
-        let prefix = "hearth".to_owned();
-        Self { url: String::new(), credentials_file: None, prefix, shards: 3, replicas: 1 }
     }
 }

@@ -13,17 +13,27 @@ config::section! {
     /// A node.
     struct Node {
         /// Its name.
-        node: String = must(r#""eu-west/core/1""#),
+        node: String = required(r#""eu-west/core/1""#),
         /// Where it listens.
-        bind: SocketAddr = or(r#""127.0.0.1:9400""#),
+        bind: SocketAddr = default(r#""127.0.0.1:9400""#),
         /// A file.
-        file: Option<PathBuf> = may(r#""node.pem""#),
+        file: Option<PathBuf> = optional(r#""node.pem""#),
         /// Others.
-        hosts: Vec<addresses::HostPort> = or("[]"),
+        hosts: Vec<addresses::HostPort> = default("[]"),
         /// By name.
-        names: BTreeMap<String, String> = or("{}"),
+        names: BTreeMap<String, String> = default("{}"),
         /// A number.
-        number: u32 = or("7"),
+        number: u32 = default("7"),
+    }
+}
+
+config::section! {
+    /// A file with every layout of a section.
+    struct File {
+        top: Node = inline(),
+        more: Node = nested(),
+        each: Vec<Node> = nested(),
+        named: BTreeMap<String, Node> = nested(),
     }
 }
 
@@ -36,13 +46,10 @@ const SEED: &str = "node = \"eu-west/core/1\"\nhosts = [\"[::1]:7400\", \"a:1\"]
 fuzz!([addresses::example(), SEED.to_owned(), ORIGIN.to_owned()], |input| {
     let Ok(text) = str::from_utf8(input) else { return };
     let lines = 1..=text.split('\n').count();
-    let read = config::parse(text, |file| {
-        let sections = file.sections::<Node>("each");
-        Some((file.top::<Node>()?, file.section::<Node>("more")?, sections))
-    });
-    if let Err(mistakes) = read {
-        assert!(!mistakes.0.is_empty());
-        assert!(mistakes.0.iter().all(|mistake| lines.contains(&mistake.line)), "{mistakes}");
+    let read = config::parse(text, |root| root.read::<File>());
+    if let Err(errors) = read {
+        assert!(!errors.0.is_empty());
+        assert!(errors.0.iter().all(|error| lines.contains(&error.line)), "{errors}");
     }
     if let Ok(origins::Origin::Page(page)) = text.parse() {
         assert_eq!(page.parse(), Ok(origins::Origin::Page(page)), "{text:?}");

@@ -1,8 +1,8 @@
 //! The rules for identity providers: `[[issuer]]`, and its short form inside `[[tenant]]`.
 
-use config::errors::{At, Found};
+use config::{Diagnostics, Located};
 
-use super::super::read;
+use super::super::sections::{self, Text};
 use super::unknown_name;
 use crate::world::{ClaimValues, IdentityProvider, Jwks, PublicClient, Tenant};
 
@@ -12,15 +12,15 @@ const RESERVED: [&str; 2] = ["hearth-dev", "hearth-mesh"];
 /// The short form: tokens have the audience `hearth`, and name their tenant in the claim `tenant`.
 pub(super) fn of_tenant(
     tenant: &str,
-    issuer: Option<At<String>>,
-    given_keys: read::Keys,
-    client: read::PublicClient,
-    found: &mut Found,
+    issuer: Option<Text>,
+    given_keys: sections::Keys,
+    client: sections::PublicClient,
+    errors: &Diagnostics,
 ) -> Option<IdentityProvider> {
-    let client = public_client(client, tenant, issuer.is_some(), found);
-    match (issuer, keys(given_keys, found)) {
+    let client = public_client(client, tenant, issuer.is_some(), errors);
+    match (issuer, keys(given_keys, errors)) {
         (Some(issuer), Some(keys)) => {
-            check_not_reserved(&issuer, found);
+            check_not_reserved(&issuer, errors);
             return Some(IdentityProvider {
                 issuer: issuer.value,
                 jwks: Some(keys.value),
@@ -32,13 +32,13 @@ pub(super) fn of_tenant(
             });
         }
         (Some(issuer), None) => {
-            let cure =
-                "add jwks_file = \"...\" or jwks = '...'; an [[issuer]] finds its keys itself";
-            found.add(issuer.line, "an issuer without keys", cure);
+            let hint =
+                "add jwks_file or jwks, or use an [[issuer]] section, which discovers the keys";
+            errors.add(issuer.line, "the issuer has no keys", hint);
         }
         (None, Some(keys)) => {
-            let cure = "add issuer = \"...\", the `iss` of the tokens they sign";
-            found.add(keys.line, "keys without an issuer", cure);
+            let hint = "set issuer to the `iss` claim of the tokens that they sign";
+            errors.add(keys.line, "the keys have no issuer", hint);
         }
         (None, None) => {}
     }
@@ -46,44 +46,51 @@ pub(super) fn of_tenant(
 }
 
 /// Gives an `[[issuer]]` to its tenant.
-pub(super) fn add(raw: read::Issuer, tenants: &mut [Tenant], found: &mut Found) {
+pub(super) fn add(raw: sections::Issuer, tenants: &mut [Tenant], errors: &Diagnostics) {
     let (Some(url), Some(tenant)) = (&raw.url, &raw.tenant) else { return };
-    check_not_reserved(url, found);
-    let recipient = recipient(&raw, url.line, found);
+    check_not_reserved(url, errors);
+    let recipient = recipient(&raw, url.line, errors);
     let provider = IdentityProvider {
         issuer: url.value.clone(),
-        jwks: keys(raw.keys, found).map(|keys| keys.value),
+        jwks: keys(raw.keys, errors).map(|keys| keys.value),
         recipient,
-        require: raw.require.unwrap_or_default(),
-        user_claim: raw.user_claim.map_or_else(|| "sub".to_owned(), |claim| claim.value),
-        user_prefix: raw.user_prefix.map(|prefix| prefix.value).unwrap_or_default(),
-        client: public_client(raw.client, &raw.name.as_ref().unwrap_or(tenant).value, true, found),
+        require: raw.require,
+        user_claim: raw.user_claim,
+        user_prefix: raw.user_prefix,
+        client: public_client(raw.client, raw.name.as_ref().unwrap_or(tenant), true, errors),
     };
     for other in &*tenants {
         let mut same = other.providers.iter().filter(|it| it.issuer == provider.issuer);
         if same.any(|it| !are_disjoint(&it.require, &provider.require)) {
-            let problem = format!("nothing tells these tokens from those of \"{}\"", other.id);
-            let cure = "let both `require` one claim, with different values";
-            found.add(url.line, problem, cure);
+            let problem = format!(
+                "these tokens cannot be distinguished from those of tenant \"{}\"",
+                other.id
+            );
+            let hint = "make both issuers `require` different values of the same claim";
+            errors.add(url.line, problem, hint);
         }
     }
     let names: Vec<String> = tenants.iter().map(|tenant| tenant.id.to_string()).collect();
     match names.iter().position(|name| *name == tenant.value) {
         Some(at) => {
-            check_prefix(&provider, &tenants[at], url.line, found);
+            check_prefix(&provider, &tenants[at], url.line, errors);
             tenants[at].providers.push(provider);
         }
-        None => unknown_name("tenant", tenant, names.iter(), found),
+        None => unknown_name("tenant", tenant, names.iter(), errors),
     }
 }
 
 /// Equal prefixes share their users on purpose. Different ones must keep them apart.
-fn check_prefix(provider: &IdentityProvider, tenant: &Tenant, line: usize, found: &mut Found) {
+fn check_prefix(provider: &IdentityProvider, tenant: &Tenant, line: usize, errors: &Diagnostics) {
     let own = &provider.user_prefix;
     let overlaps = |it: &&String| *it != own && (it.starts_with(own) || own.starts_with(*it));
     if let Some(other) = tenant.providers.iter().map(|it| &it.user_prefix).find(overlaps) {
         let problem = format!("the user prefixes {own:?} and {other:?} of one tenant overlap");
-        found.add(line, problem, "give its issuers one prefix, or prefixes that start differently");
+        errors.add(
+            line,
+            problem,
+            "use the same prefix, or prefixes where neither starts with the other",
+        );
     }
 }
 
@@ -97,26 +104,30 @@ fn are_disjoint(a: &ClaimValues, b: &ClaimValues) -> bool {
     })
 }
 
-fn check_not_reserved(issuer: &At<String>, found: &mut Found) {
+fn check_not_reserved(issuer: &Text, errors: &Diagnostics) {
     if issuer.value.is_empty() || RESERVED.contains(&issuer.value.as_str()) {
-        let problem = format!("\"{}\" cannot be an issuer of a tenant", issuer.value);
-        found.add(issuer.line, problem, "write the `iss` of its identity provider");
+        let problem = format!("\"{}\" is not a valid issuer for a tenant", issuer.value);
+        errors.add(issuer.line, problem, "use the `iss` claim of the tenant's identity provider");
     }
 }
 
 /// Never empty: a token for any other service would pass.
-fn recipient(raw: &read::Issuer, line: usize, found: &mut Found) -> ClaimValues {
+fn recipient(raw: &sections::Issuer, line: usize, errors: &Diagnostics) -> ClaimValues {
     let client_claim = raw.client_claim.as_ref().map_or("client_id", |claim| &claim.value);
     let mut claims = ClaimValues::new();
     for (name, values) in [("aud", &raw.audience), (client_claim, &raw.clients)] {
         let Some(values) = values else { continue };
         if values.is_empty() {
-            found.add(line, format!("no {name} is allowed"), "name one, or leave the list out");
+            errors.add(
+                line,
+                format!("the list of accepted {name} values is empty"),
+                "add a value, or remove the list",
+            );
         }
-        claims.insert(name.to_owned(), values.iter().map(|it| it.value.clone()).collect());
+        claims.insert(name.to_owned(), values.clone());
     }
     if let (Some(claim), None) = (&raw.client_claim, &raw.clients) {
-        found.add(claim.line, "client_claim without clients", "add clients = [\"...\"]");
+        errors.add(claim.line, "client_claim requires clients", "add clients = [\"...\"]");
     }
     if claims.is_empty() {
         claims = claim("aud", "hearth");
@@ -124,32 +135,37 @@ fn recipient(raw: &read::Issuer, line: usize, found: &mut Found) -> ClaimValues 
     if let Some((client, audience)) = raw.client.client_id.as_ref().zip(claims.get("aud"))
         && audience.contains(&client.value)
     {
-        let problem = "the page's client is an audience, so its ID tokens could pass";
-        found.add(client.line, problem, "register the API and the page apart at the provider");
+        let problem = "client_id is also an audience, so its ID tokens would be accepted";
+        errors.add(
+            client.line,
+            problem,
+            "register the API and the web client separately with the provider",
+        );
     }
     claims
 }
 
-fn keys(given: read::Keys, found: &mut Found) -> Option<At<Jwks>> {
+fn keys(given: sections::Keys, errors: &Diagnostics) -> Option<Located<Jwks>> {
     if let (Some(_), Some(jwks)) = (&given.jwks_file, &given.jwks) {
-        let cure = "keep the one that holds the issuer's keys";
-        found.add(jwks.line, "both jwks_file and jwks", cure);
+        let hint = "remove one of them";
+        errors.add(jwks.line, "both jwks_file and jwks are set", hint);
     }
-    let file =
-        given.jwks_file.map(|At { value, line }| At { value: Jwks::File(value.into()), line });
-    file.or(given.jwks.map(|At { value, line }| At { value: Jwks::Inline(value), line }))
+    let file = given
+        .jwks_file
+        .map(|Located { value, line }| Located { value: Jwks::File(value.into()), line });
+    file.or(given.jwks.map(|Located { value, line }| Located { value: Jwks::Inline(value), line }))
 }
 
 fn public_client(
-    given: read::PublicClient,
+    given: sections::PublicClient,
     name: &str,
     has_issuer: bool,
-    found: &mut Found,
+    errors: &Diagnostics,
 ) -> Option<PublicClient> {
-    let read::PublicClient { client_id, scopes, resource } = given;
+    let sections::PublicClient { client_id, scopes, resource } = given;
     let line = client_id.as_ref().or(scopes.as_ref()).or(resource.as_ref())?.line;
     let Some(client_id) = client_id.filter(|_| has_issuer) else {
-        found.add(line, "half of a sign-in", "a page needs both issuer and client_id");
+        errors.add(line, "incomplete sign-in settings", "set both issuer and client_id");
         return None;
     };
     let scopes = scopes.as_ref().map_or("openid", |scopes| &scopes.value);
@@ -180,13 +196,17 @@ mod tests {
     #[test]
     fn a_provider_that_would_admit_the_wrong_tokens_is_refused() {
         for (good, bad, problem) in [
-            ("\"org_globex\"", "[\"x\", \"org_acme\"]", "nothing tells these tokens"),
-            ("org_id = \"org_globex\"", "other = \"x\"", "nothing tells these tokens"),
-            ("\"org_globex\"", "7", "\"require\" is not a table of texts"),
-            ("client_id = \"hearth-web\"", "client_id = \"hearth\"", "its ID tokens could pass"),
-            ("[\"https://chat.example.org\"]", "[]", "no aud is allowed"),
+            ("\"org_globex\"", "[\"x\", \"org_acme\"]", "cannot be distinguished"),
+            ("org_id = \"org_globex\"", "other = \"x\"", "cannot be distinguished"),
+            ("\"org_globex\"", "7", "expected a string or a non-empty array"),
+            (
+                "client_id = \"hearth-web\"",
+                "client_id = \"hearth\"",
+                "its ID tokens would be accepted",
+            ),
+            ("[\"https://chat.example.org\"]", "[]", "accepted aud values is empty"),
             ("\"entra:\"", "\"\"", "of one tenant overlap"),
-            ("clients = ", "client_claim = 'azp' #", "client_claim without clients"),
+            ("clients = ", "client_claim = 'azp' #", "client_claim requires clients"),
             ("tenant = \"acme\"", "tenant = \"acne\"", "did you mean \"acme\""),
         ] {
             let error = World::parse(&PROVIDERS.replacen(good, bad, 1)).unwrap_err().to_string();

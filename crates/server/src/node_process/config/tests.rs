@@ -66,15 +66,18 @@ fn datacenters_may_be_a_section_of_their_own_and_paths_lie_beside_the_file() {
 }
 
 #[test]
-fn every_mistake_names_the_file_the_line_and_the_cure() {
+fn every_error_names_the_file_and_line_and_has_a_hint() {
     for (more, wanted) in [
-        ("copies = 0", "line 5: \"copies\""),
-        ("user = \"u\"", "user and password_file stand together"),
-        ("tls_cert = \"c\"", "tls_cert and tls_key stand together"),
-        ("tls_name = \"c\"", "good for nothing without tls_ca"),
-        ("in_flight_max = \"many\"", "write for example in_flight_max = 256"),
+        ("copies = 0", "line 5: invalid value for \"copies\""),
+        ("user = \"u\"", "user requires password_file in [store]"),
+        ("tls_cert = \"c\"", "tls_cert requires tls_key"),
+        ("tls_name = \"c\"", "tls_name requires tls_ca"),
+        ("in_flight_max = \"many\"", "example: in_flight_max = 256"),
         ("contact_point = []", "did you mean \"contact_points\"?"),
-        ("[mesh]\nbind = \"everywhere\"", "line 6: \"bind\": invalid socket address"),
+        (
+            "[mesh]\nbind = \"everywhere\"",
+            "line 6: invalid value for \"bind\": invalid socket address",
+        ),
         (
             "[mesh]\nwithhold_features = [\"wings\"]",
             "unknown variant `wings`, expected one of `moves`, ",
@@ -82,17 +85,21 @@ fn every_mistake_names_the_file_the_line_and_the_cure() {
         ("[log]\nformat = \"xml\"", "expected `text` or `json`"),
         ("[shutdown]\ndrain_seconds = -1", "\"drain_seconds\""),
         ("[admn]\nbind = \"127.0.0.1:1\"", "did you mean \"admin\"?"),
-        ("[edge]\nbind = \"127.0.0.1:1\"", "nothing is called \"edge\" here"),
-        ("copies = ", "not TOML"),
-        ("[limits]\nframes_in_flight = 0", "line 6: \"frames_in_flight\": 0 is not in 1 to "),
-        ("[limits]\nsessions = 1", "[limits] has no field \"sessions\""),
+        ("[edge]\nbind = \"127.0.0.1:1\"", "unknown key \"edge\""),
+        ("copies = ", "invalid TOML"),
+        ("[limits]\nframes_in_flight = 0", "line 6: frames_in_flight = 0 is out of range"),
+        ("[limits]\nsessions = 1", "unknown key \"sessions\" in [limits]"),
     ] {
         let error = core(&format!("{CORE}{more}\n")).unwrap_err();
         assert!(error.contains("node.toml, line ") && error.contains(wanted), "{more}: {error}");
         assert!(!error.contains('\n'), "{error}");
     }
-    assert!(core("").unwrap_err().contains("lacks \"node\""));
-    assert!(core("node = \"a/core/1\"").unwrap_err().contains("[store] lacks \"contact_points\""));
+    assert!(core("").unwrap_err().contains("missing key \"node\""));
+    assert!(
+        core("node = \"a/core/1\"")
+            .unwrap_err()
+            .contains("missing key \"contact_points\" in [store]")
+    );
     let missing = CoreConfig::read(Path::new("/nowhere/core.toml")).unwrap_err().to_string();
     assert!(missing.starts_with("cannot read /nowhere/core.toml"), "{missing}");
 }
@@ -104,7 +111,7 @@ fn an_edge_needs_only_its_name_and_time_to_close() {
     assert_eq!(config.auth.keys, config.common.file.with_file_name("keys"));
     assert_eq!(Role::Edge(config).spread(), Duration::from_secs(10));
     let error = edge("node = \"eu-west/edge/1\"\n[shutdown]\ndrain_seconds = 10\n").unwrap_err();
-    assert!(error.contains("write less than [shutdown] drain_seconds = 10"), "{error}");
+    assert!(error.contains("use a value below [shutdown] drain_seconds = 10"), "{error}");
 }
 
 /// Lines such as `#bind = "…"` count, prose does not.

@@ -1,236 +1,223 @@
-//! From a `[[fault]]` to a [`Fault`]: its time within the load, its kind, and the names in it
-//! looked up in the world.
+//! Reads a `[[fault]]` section and resolves its region and node names in the world.
 
-use config::errors::{At, Found, line_of, meant};
+use config::{Diagnostics, Kind, Located, Section as _, Table, suggest};
 use topology::World;
 use wire::{NodeId, RegionId};
 
-use super::section::Section;
-use super::{keys, seconds};
+use super::{millis, seconds};
 use crate::fault::{Fault, Planned, Ways, What};
 
-/// When things happen, milliseconds after the load began.
-#[derive(Clone, Copy)]
-pub(super) struct Times {
-    /// The load ends.
-    pub(super) load_ms: u64,
-    /// All faults are over.
-    pub(super) calm_ms: u64,
+config::section! {
+    /// The keys of all fault kinds. [`KINDS`] selects those of one kind.
+    pub(super) struct FaultKeys {
+        /// Start time, in seconds after the load begins.
+        at: Option<Located<f64>> = required("10.0") in 0..=3_600,
+        /// Duration in seconds.
+        duration as "for": Option<Located<f64>> = optional("15.0") in 0.001..=3_600.0,
+        /// The kind of fault.
+        kind: Option<Located<String>> = required(r#""lose-region""#),
+        /// The affected node.
+        node: Option<Located<String>> = optional(r#""eu-west/core/1""#),
+        /// The affected region.
+        region: Option<Located<String>> = optional(r#""eu-west""#),
+        /// The two regions that the affected link connects.
+        between: Option<Located<Vec<Located<String>>>> = optional(r#"["eu-west", "us-east"]"#),
+        /// "both", or "one" to drop only packets from the first region to the second.
+        ways: Ways = default(r#""both""#),
+        /// The affected traffic: "all", "mesh" (including clients) or "store".
+        what: What = default(r#""all""#),
+        /// The affected fraction.
+        share: Option<f64> = optional("0.2") in 0..=1,
+        /// Speed of the clock relative to real time.
+        rate: f64 = default("1.0") in 0.5..=2.0,
+        /// Size of the wall clock jump.
+        jump_ms: i64 = default("0") in -86_400_000..=86_400_000,
+        /// One-way delay that is added to the link.
+        extra_ms: Option<u64> = optional("200") in 1..=60_000,
+        /// Duration of each disk sync.
+        sync_ms: Option<u64> = optional("300") in 1..=60_000,
+        /// Delay of late writes.
+        by_ms: Option<u64> = optional("3000") in 1..=600_000,
+        /// Interval at which each client reconnects.
+        every_ms: Option<u64> = optional("800") in 10..=3_600_000,
+        /// Whether unsynced data is lost as well.
+        power_loss: bool = default("false"),
+        /// Whether nodes run an older version, without any features, until they restart.
+        older: bool = default("false"),
+    }
 }
 
-/// None for a missing part of the file: names are then not looked up and times not compared.
+pub(super) const COMMON_KEYS: [&str; 3] = ["at", "for", "kind"];
+
+/// Each fault kind with its own keys. Those that have no default are required.
+pub(super) const KINDS: &[(&str, &[&str])] = &[
+    ("kill", &["node"]),
+    ("power-loss", &["node"]),
+    ("pause", &["node"]),
+    ("clock", &["node", "rate", "jump_ms"]),
+    ("shut-out", &["node"]),
+    ("liar", &["node"]),
+    ("drain", &["node"]),
+    ("lose-region", &["region"]),
+    ("fail-over", &["region"]),
+    ("drain-region", &["region"]),
+    ("cut", &["between", "ways", "what"]),
+    ("loss", &["between", "share"]),
+    ("delay", &["between", "extra_ms"]),
+    ("replica-down", &["region", "power_loss"]),
+    ("slow-disk", &["region", "sync_ms"]),
+    ("late-writes", &["region", "share", "by_ms"]),
+    ("diverge", &["region", "share"]),
+    ("flap", &["region", "every_ms"]),
+    ("rolling-restart", &["older"]),
+];
+
+/// All faults must end by `deadline_ms`. If the world or the deadline is `None` because of an
+/// earlier error, the checks that need it are skipped.
 pub(super) fn read(
-    mut s: Section<'_, '_>,
+    table: &Table<'_>,
     world: Option<&World>,
-    times: Option<&Times>,
+    deadline_ms: Option<u64>,
 ) -> Option<Planned> {
-    let kind = s.text("kind");
-    let known =
-        kind.as_ref().and_then(|kind| keys::KINDS.iter().find(|(name, _)| *name == kind.value));
-    match (&kind, known) {
-        (_, Some((name, own))) => {
-            s.heading = format!("a fault of kind \"{name}\"");
-            let known = [&["at", "for", "kind"], *own].concat();
-            s.refuse_unknown(&known);
-        }
-        (kind, None) => {
-            if let Some(kind) = kind {
-                unknown(
-                    "kind of fault",
-                    kind,
-                    keys::KINDS.iter().map(|(name, _)| (*name).to_owned()),
-                    s.found,
-                );
-            }
-            s.refuse_unknown(&keys::of("fault").collect::<Vec<_>>());
-        }
+    let (keys, errors) = (FaultKeys::read(table)?, table.errors());
+    if let (Some(at), Some(deadline_ms)) = (&keys.at, deadline_ms) {
+        check_deadline(at, keys.duration.as_ref(), deadline_ms, errors);
     }
-    let (at_ms, for_ms) = (s.millis("at"), s.millis("for"));
-    if let (Some(at), Some(times)) = (&at_ms, times) {
-        is_in_time(at, for_ms.as_ref(), times, s.found);
-    }
-    let (name, _) = known?;
-    let fault = Reader { s, world }.fault(name);
-    Some(Planned { at_ms: at_ms?.value, for_ms: for_ms.map(|at| at.value), fault: fault? })
-}
-
-fn is_in_time(at: &At<u64>, for_ms: Option<&At<u64>>, times: &Times, found: &mut Found) {
-    let calm = seconds(times.calm_ms);
-    if at.value >= times.calm_ms {
-        let problem = format!(
-            "the fault begins at {} s, and all must be over at {calm} s",
-            seconds(at.value)
-        );
-        found.add(at.line, problem, "let it begin earlier, or raise seconds, or lower quiet_s");
-    } else if let Some(lasts) = for_ms
-        && at.value + lasts.value > times.calm_ms
-    {
-        let (end, most) = (seconds(at.value + lasts.value), seconds(times.calm_ms - at.value));
-        let problem = format!("the fault ends at {end} s, and all must be over at {calm} s");
-        found.add(
-            lasts.line,
-            problem,
-            format!("write for = {most}, or leave the line out, or raise seconds"),
-        );
-    }
-}
-
-struct Reader<'a, 'f, 'w> {
-    s: Section<'a, 'f>,
-    world: Option<&'w World>,
-}
-
-impl Reader<'_, '_, '_> {
-    /// A fault of a known kind. Checks every key, whatever is wrong with the others.
-    fn fault(&mut self, kind: &str) -> Option<Fault> {
-        match kind {
-            "kill" => Some(Fault::Kill { node: self.node()? }),
-            "power-loss" => Some(Fault::PowerLoss { node: self.node()? }),
-            "pause" => Some(Fault::Pause { node: self.node()? }),
-            "clock" => self.clock(),
-            "shut-out" => Some(Fault::ShutOut { node: self.node()? }),
-            "liar" => Some(Fault::Liar { node: self.node()? }),
-            "drain" => Some(Fault::Drain { node: self.node()? }),
-            "lose-region" => Some(Fault::LoseRegion { region: self.region()? }),
-            "fail-over" => Some(Fault::FailOver { region: self.region()? }),
-            "drain-region" => Some(Fault::DrainRegion { region: self.region()? }),
-            "cut" => self.cut(),
-            "loss" => {
-                let (between, share) = (self.between(), self.share());
-                between.and_then(|(a, b)| Some(Fault::Loss { a, b, share: share? }))
-            }
-            "delay" => {
-                let (between, extra_ms) = (self.between(), self.s.whole("extra_ms"));
-                between.and_then(|(a, b)| Some(Fault::Delay { a, b, extra_ms: extra_ms?.value }))
-            }
-            "replica-down" => {
-                let (region, power_loss) = (self.region(), self.s.flag("power_loss"));
-                Some(Fault::ReplicaDown { region: region?, power_loss: power_loss? })
-            }
-            "slow-disk" => {
-                let (region, sync_ms) = (self.region(), self.s.whole("sync_ms"));
-                Some(Fault::SlowDisk { region: region?, sync_ms: sync_ms?.value })
-            }
-            "late-writes" => {
-                let (region, share, by_ms) = (self.region(), self.share(), self.s.whole("by_ms"));
-                Some(Fault::LateWrites { region: region?, share: share?, by_ms: by_ms?.value })
-            }
-            "diverge" => {
-                let (region, share) = (self.region(), self.share());
-                Some(Fault::Diverge { region: region?, share: share? })
-            }
-            "flap" => {
-                let (region, every_ms) = (self.region(), self.s.whole("every_ms"));
-                Some(Fault::Flap { region: region?, every_ms: every_ms?.value })
-            }
-            "rolling-restart" => Some(Fault::RollingRestart { older: self.s.flag("older")? }),
-            _ => None,
-        }
-    }
-
-    fn clock(&mut self) -> Option<Fault> {
-        let (node, rate, jump_ms) = (self.node(), self.s.number("rate"), self.s.signed("jump_ms"));
-        if !self.s.table.contains_key("rate") && !self.s.table.contains_key("jump_ms") {
-            let cure = "write rate = 1.1, or jump_ms = -5000, or both";
-            self.s.found.add(self.s.line, "nothing is wrong with this clock", cure);
-        }
-        let (rate, jump_ms) = (rate.map_or(1.0, |at| at.value), jump_ms.map_or(0, |at| at.value));
-        Some(Fault::Clock { node: node?, rate, jump_ms })
-    }
-
-    fn cut(&mut self) -> Option<Fault> {
-        let between = self.between();
-        let ways = self.choice("ways", &[("both", Ways::Both), ("one", Ways::AToB)]);
-        let what = self
-            .choice("what", &[("all", What::All), ("mesh", What::Mesh), ("store", What::Store)]);
-        let (a, b) = between?;
-        Some(Fault::Cut { a, b, ways: ways?, what: what? })
-    }
-
-    fn share(&mut self) -> Option<f64> {
-        Some(self.s.number("share")?.value)
-    }
-
-    /// The first choice when the key is left out.
-    fn choice<T: Copy>(&mut self, key: &'static str, choices: &[(&str, T)]) -> Option<T> {
-        if !self.s.table.contains_key(key) {
-            return choices.first().map(|(_, value)| *value);
-        }
-        let at = self.s.text(key)?;
-        let chosen = choices.iter().find(|(name, _)| *name == at.value).map(|(_, value)| *value);
-        if chosen.is_none() {
-            let names: Vec<String> =
-                choices.iter().map(|(name, _)| format!("\"{name}\"")).collect();
-            self.s.found.add(
-                at.line,
-                format!("{key} = \"{}\"", at.value),
-                format!("write {}", names.join(" or ")),
-            );
-        }
-        chosen
-    }
-
-    fn region(&mut self) -> Option<RegionId> {
-        let name = self.s.text("region")?;
-        self.look_up(&name)
-    }
-
-    fn look_up(&mut self, name: &At<String>) -> Option<RegionId> {
-        let world = self.world?;
-        let known = world.region_by_name(&name.value).map(|region| region.id);
+    let known = keys.kind.as_ref().and_then(|kind| {
+        let known = KINDS.iter().find(|(name, _)| *name == kind.value);
         if known.is_none() {
-            unknown(
-                "region",
-                name,
-                world.regions.iter().map(|region| region.name.clone()),
-                self.s.found,
-            );
+            unknown("fault kind", kind, KINDS.iter().map(|(name, _)| *name), errors);
         }
         known
-    }
-
-    fn between(&mut self) -> Option<(RegionId, RegionId)> {
-        let line = self.s.table.get_key_value("between").map(|(key, _)| key.span().start);
-        let names = self.s.names("between")?;
-        let line = line.map_or(self.s.line, |at| line_of(self.s.text, at));
-        let [a, b] = names.as_slice() else {
-            let cure = "write between = [\"one\", \"other\"]";
-            self.s.found.add(line, format!("{} is not between two regions", self.s.heading), cure);
-            return None;
-        };
-        if a.value == b.value {
-            let problem = format!("{} between \"{}\" and itself", self.s.heading, a.value);
-            self.s.found.add(line, problem, "name two regions");
-            return None;
+    });
+    let Some(&(kind, own)) = known else {
+        table.reject_unknown(&FaultKeys::FIELDS.iter().map(|field| field.key).collect::<Vec<_>>());
+        return None;
+    };
+    table.reject_unknown(&[&COMMON_KEYS, own].concat());
+    for field in FaultKeys::FIELDS {
+        if own.contains(&field.key) && matches!(field.kind, Kind::Optional(_)) {
+            table.require(field);
         }
-        let (a, b) = (self.look_up(a), self.look_up(b));
-        Some((a?, b?))
     }
+    if kind == "clock" && !table.contains("rate") && !table.contains("jump_ms") {
+        table.error(
+            "a clock fault needs rate or jump_ms",
+            "example: rate = 1.1, or jump_ms = -5000",
+        );
+    }
+    let fault = fault(kind, &keys, world, errors)?;
+    let for_ms = keys.duration.map(|duration| millis(*duration));
+    Some(Planned { at_ms: millis(*keys.at?), for_ms, fault })
+}
 
-    /// `eu-west/core/1`, with the region's name, or `r1/core/1`, as ids are printed.
-    fn node(&mut self) -> Option<NodeId> {
-        let name = self.s.text("node")?;
-        let world = self.world?;
-        let mut known = Vec::new();
-        for node in world.nodes() {
-            let id = node.to_string();
-            let named = match id.split_once('/') {
-                Some((_, rest)) => format!("{}/{rest}", world.region_name(node.region)),
-                None => id.clone(),
-            };
-            if name.value == named || name.value == id {
-                return Some(node);
-            }
-            known.push(named);
-        }
-        unknown("node", &name, known.into_iter(), self.s.found);
-        None
+fn check_deadline(
+    at: &Located<f64>,
+    duration: Option<&Located<f64>>,
+    deadline_ms: u64,
+    errors: &Diagnostics,
+) {
+    let (at_ms, deadline) = (millis(at.value), seconds(deadline_ms));
+    if at_ms >= deadline_ms {
+        let problem =
+            format!("the fault starts at {} s, but faults must end by {deadline} s", **at);
+        errors.add(at.line, problem, "start it earlier, increase seconds, or decrease quiet_s");
+    } else if let Some(duration) = duration
+        && at_ms + millis(duration.value) > deadline_ms
+    {
+        let (end, max) = (seconds(at_ms + millis(duration.value)), seconds(deadline_ms - at_ms));
+        let problem = format!("the fault ends at {end} s, but faults must end by {deadline} s");
+        errors.add(
+            duration.line,
+            problem,
+            format!("use for = {max}, remove it, or increase seconds"),
+        );
     }
 }
 
-fn unknown(what: &str, name: &At<String>, known: impl Iterator<Item = String>, found: &mut Found) {
-    let known: Vec<String> = known.collect();
-    let cure = meant(&name.value, known.iter().map(String::as_str));
-    let cure = cure.unwrap_or_else(|| format!("there are {}", known.join(", ")));
-    found.add(name.line, format!("there is no {what} \"{}\"", name.value), cure);
+fn fault(
+    kind: &str,
+    keys: &FaultKeys,
+    world: Option<&World>,
+    errors: &Diagnostics,
+) -> Option<Fault> {
+    // Names are resolved before any other `?`, so that their errors are always reported.
+    let node = || find_node(world?, keys.node.as_ref()?, errors);
+    let region = || find_region(world?, keys.region.as_ref()?, errors);
+    let link = || find_link(world, keys.between.as_ref()?, errors);
+    let FaultKeys { ways, what, share, rate, jump_ms, power_loss, older, .. } = *keys;
+    Some(match kind {
+        "kill" => Fault::Kill { node: node()? },
+        "power-loss" => Fault::PowerLoss { node: node()? },
+        "pause" => Fault::Pause { node: node()? },
+        "clock" => Fault::Clock { node: node()?, rate, jump_ms },
+        "shut-out" => Fault::ShutOut { node: node()? },
+        "liar" => Fault::Liar { node: node()? },
+        "drain" => Fault::Drain { node: node()? },
+        "lose-region" => Fault::LoseRegion { region: region()? },
+        "fail-over" => Fault::FailOver { region: region()? },
+        "drain-region" => Fault::DrainRegion { region: region()? },
+        "cut" => link().map(|(a, b)| Fault::Cut { a, b, ways, what })?,
+        "loss" => link().zip(share).map(|((a, b), share)| Fault::Loss { a, b, share })?,
+        "delay" => {
+            let (a, b) = link()?;
+            Fault::Delay { a, b, extra_ms: keys.extra_ms? }
+        }
+        "replica-down" => Fault::ReplicaDown { region: region()?, power_loss },
+        "slow-disk" => Fault::SlowDisk { region: region()?, sync_ms: keys.sync_ms? },
+        "late-writes" => Fault::LateWrites { region: region()?, share: share?, by_ms: keys.by_ms? },
+        "diverge" => Fault::Diverge { region: region()?, share: share? },
+        "flap" => Fault::Flap { region: region()?, every_ms: keys.every_ms? },
+        "rolling-restart" => Fault::RollingRestart { older },
+        _ => return None,
+    })
+}
+
+fn find_region(world: &World, name: &Located<String>, errors: &Diagnostics) -> Option<RegionId> {
+    let known = world.region_by_name(name).map(|region| region.id);
+    if known.is_none() {
+        unknown("region", name, world.regions.iter().map(|region| region.name.as_str()), errors);
+    }
+    known
+}
+
+fn find_link(
+    world: Option<&World>,
+    between: &Located<Vec<Located<String>>>,
+    errors: &Diagnostics,
+) -> Option<(RegionId, RegionId)> {
+    match between.as_slice() {
+        [a, b] if a.value != b.value => {
+            find_region(world?, a, errors).zip(find_region(world?, b, errors))
+        }
+        _ => {
+            let hint = "example: between = [\"eu-west\", \"us-east\"]";
+            errors.add(between.line, "\"between\" must list two different regions", hint);
+            None
+        }
+    }
+}
+
+/// Accepts `eu-west/core/1` as well as `r1/core/1`, which is how node IDs are printed.
+fn find_node(world: &World, name: &Located<String>, errors: &Diagnostics) -> Option<NodeId> {
+    let nodes = world.nodes();
+    let names: Vec<String> = nodes.iter().map(|node| world.name_of(node)).collect();
+    let mut named = nodes.into_iter().zip(&names);
+    let known = named.find(|(node, long)| name.value == **long || name.value == node.to_string());
+    if known.is_none() {
+        unknown("node", name, names.iter().map(String::as_str), errors);
+    }
+    known.map(|(node, _)| node)
+}
+
+fn unknown<'a>(
+    what: &str,
+    name: &Located<String>,
+    known: impl Iterator<Item = &'a str>,
+    errors: &Diagnostics,
+) {
+    let known: Vec<&str> = known.collect();
+    let hint = suggest(name, known.iter().copied());
+    let hint = hint.unwrap_or_else(|| format!("use one of {}", known.join(", ")));
+    errors.add(name.line, format!("unknown {what} \"{}\"", name.value), hint);
 }

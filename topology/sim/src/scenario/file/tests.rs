@@ -3,9 +3,9 @@ use rand::{Rng as _, SeedableRng as _};
 use topology::World;
 use wire::RegionId;
 
-use super::keys::{KEYS, KINDS};
+use super::faults::{COMMON_KEYS, FaultKeys, KINDS};
 use super::*;
-use crate::fault::{Fault, Ways, What};
+use crate::fault::{Fault, Planned, Ways, What};
 use crate::scenario::shipped::SHIPPED;
 
 const TOP: &str = "name = \"x\"\nworld = \"three-regions\"\nseconds = 40\n";
@@ -124,25 +124,25 @@ fn every_kind_of_fault_is_read() {
 }
 
 #[test]
-fn every_mistake_is_named_with_its_line_and_cure_at_once() {
+fn all_errors_are_reported_with_line_and_hint() {
     let text = "nam = \"x\"\nworld = \"three-region\"\nseconds = \"40\"\ntick_ms = 0\n[load]\nclient = 3\nresend = 2\n\
                 [[fault]]\nat = -1\nkind = \"lose-regoin\"\n[[fault]]\nkind = \"loss\"\nshare = 1.5\nregion = \"eu-west\"\n";
     refused(
         text,
         &[
-            "line 1: the file has no \"nam\"; did you mean \"name\"?",
-            "line 1: the file lacks \"name\"; write for example name = \"region-loss\"",
-            "line 2: there is no world \"three-region\": no such file; did you mean \"three-regions\"?",
-            "line 3: \"seconds\" is not a number",
-            "line 4: tick_ms = 0; write a number from 1 to 100",
-            "line 6: [load] has no \"client\"; did you mean \"clients\"?",
-            "line 7: resend = 2; write a number from 0 to 1",
-            "line 9: at = -1; write a number from 0 to 3600",
-            "line 10: there is no kind of fault \"lose-regoin\"; did you mean \"lose-region\"?",
-            "line 11: a fault of kind \"loss\" lacks \"at\"",
-            "line 11: a fault of kind \"loss\" lacks \"between\"",
-            "line 13: share = 1.5; write a number from 0 to 1",
-            "line 14: a fault of kind \"loss\" has no \"region\"; the keys here are at, for, kind, between, share",
+            "line 1: unknown key \"nam\"; did you mean \"name\"?",
+            "line 1: missing key \"name\"; example: name = \"region-loss\"",
+            "line 2: cannot load world \"three-region\": no such file; did you mean \"three-regions\"?",
+            "line 3: invalid type for \"seconds\"",
+            "line 4: tick_ms = 0 is out of range; use a value from 1 to 100",
+            "line 6: unknown key \"client\" in [load]; did you mean \"clients\"?",
+            "line 7: resend = 2 is out of range; use a value from 0 to 1",
+            "line 9: at = -1 is out of range; use a value from 0 to 3600",
+            "line 10: unknown fault kind \"lose-regoin\"; did you mean \"lose-region\"?",
+            "line 11: missing key \"at\" in [[fault]]",
+            "line 11: missing key \"between\" in [[fault]]",
+            "line 13: share = 1.5 is out of range; use a value from 0 to 1",
+            "line 14: unknown key \"region\" in [[fault]]; valid keys are at, for, kind, between, share",
         ],
     );
     let errors = Scenario::parse(text, &world).unwrap_err().0;
@@ -154,27 +154,24 @@ fn names_that_the_world_does_not_have_are_refused() {
     let faults = [
         (
             "kind = \"lose-region\"\nregion = \"eu-wset\"",
-            "line 7: there is no region \"eu-wset\"; did you mean \"eu-west\"?",
+            "line 7: unknown region \"eu-wset\"; did you mean \"eu-west\"?",
         ),
         (
             "kind = \"kill\"\nnode = \"eu-west/core/9\"",
-            "line 7: there is no node \"eu-west/core/9\"; did you mean \"eu-west/core/",
+            "line 7: unknown node \"eu-west/core/9\"; did you mean \"eu-west/core/",
         ),
-        (
-            "kind = \"kill\"\nnode = \"\"",
-            "line 7: there is no node \"\"; there are eu-west/core/1, ",
-        ),
+        ("kind = \"kill\"\nnode = \"\"", "line 7: unknown node \"\"; use one of eu-west/core/1, "),
         (
             "kind = \"cut\"\nbetween = [\"eu-west\", \"mars\"]",
-            "line 7: there is no region \"mars\"; there are eu-west, us-east, ap-south",
+            "line 7: unknown region \"mars\"; use one of eu-west, us-east, ap-south",
         ),
         (
             "kind = \"cut\"\nbetween = [\"eu-west\", \"eu-west\"]",
-            "line 7: a fault of kind \"cut\" between \"eu-west\" and itself",
+            "line 7: \"between\" must list two different regions",
         ),
         (
             "kind = \"cut\"\nbetween = [\"eu-west\"]",
-            "line 7: a fault of kind \"cut\" is not between two regions",
+            "line 7: \"between\" must list two different regions",
         ),
     ];
     for (keys, wanted) in faults {
@@ -185,26 +182,26 @@ fn names_that_the_world_does_not_have_are_refused() {
 #[test]
 fn impossible_values_are_refused() {
     let faults = [
-        ("for = 0\nkind = \"rolling-restart\"", "for = 0; write a number from 0.001"),
+        ("for = 0\nkind = \"rolling-restart\"", "for = 0 is out of range; use a value from 0.001"),
         (
             "kind = \"clock\"\nnode = \"r1/core/1\"\nrate = 3",
-            "rate = 3; write a number from 0.5 to 2",
+            "rate = 3 is out of range; use a value from 0.5 to 2",
         ),
-        ("kind = \"clock\"\nnode = \"r1/core/1\"", "nothing is wrong with this clock"),
+        ("kind = \"clock\"\nnode = \"r1/core/1\"", "a clock fault needs rate or jump_ms"),
         ("kind = \"slow-disk\"\nregion = \"eu-west\"\nsync_ms = -4", "sync_ms = -4"),
         (
             "kind = \"slow-disk\"\nregion = \"eu-west\"\nsync_ms = 1.5",
-            "\"sync_ms\" is not a whole number",
+            "invalid type for \"sync_ms\": expected integer",
         ),
-        ("kind = \"diverge\"\nregion = \"eu-west\"\nshare = nan", "\"share\" is not a number"),
+        ("kind = \"diverge\"\nregion = \"eu-west\"\nshare = nan", "share = NaN is out of range"),
         (
             "kind = \"cut\"\nbetween = [\"eu-west\", \"us-east\"]\nways = \"two\"",
-            "ways = \"two\"; write \"both\" or \"one\"",
+            "unknown variant `two`, expected `both` or `one`",
         ),
-        ("kind = \"rolling-restart\"\nolder = 1", "\"older\" is not true or false"),
+        ("kind = \"rolling-restart\"\nolder = 1", "invalid type for \"older\": expected boolean"),
         (
             "for = 30\nkind = \"rolling-restart\"",
-            "the fault ends at 31 s, and all must be over at 30 s; write for = 29",
+            "the fault ends at 31 s, but faults must end by 30 s; use for = 29",
         ),
     ];
     for (keys, wanted) in faults {
@@ -212,21 +209,18 @@ fn impossible_values_are_refused() {
     }
     refused(
         &format!("{TOP}[[fault]]\nat = 30\nkind = \"rolling-restart\"\n"),
-        &["the fault begins at 30 s, and all must be over at 30 s"],
+        &["the fault starts at 30 s, but faults must end by 30 s"],
     );
     refused(
         &format!("{TOP}quiet_s = 40\n"),
-        &["line 4: quiet_s = 40 leaves no time for faults; write less than seconds = 40"],
+        &["line 4: quiet_s = 40 leaves no time for faults; use a value below seconds = 40"],
     );
-    refused(
-        &format!("{TOP}[load]\ngroups = 0\ndirects = 0\n"),
-        &["nobody has anything to talk in"],
-    );
+    refused(&format!("{TOP}[load]\ngroups = 0\ndirects = 0\n"), &["the load has no conversations"]);
     refused(
         &format!("load = 3\nfault = 4\n{TOP}"),
-        &["line 1: \"load\" is not a table", "line 2: \"fault\" is not a table"],
+        &["line 1: \"load\" must be a table", "line 2: \"fault\" must be a table"],
     );
-    refused("name = \n", &["line 1: not TOML"]);
+    refused("name = \n", &["line 1: invalid TOML"]);
 }
 
 #[test]
@@ -239,7 +233,7 @@ fn a_world_that_is_too_large_is_refused() {
     let errors = Scenario::parse(TOP, &large).unwrap_err().to_string();
     assert!(
         errors.starts_with(
-            "line 2: the world \"three-regions\" has 71 nodes; choose one of at most 24"
+            "line 2: world \"three-regions\" has 71 nodes; the simulator supports at most 24"
         ),
         "{errors}"
     );
@@ -255,7 +249,7 @@ fn a_region_whose_number_fits_no_address_is_refused() {
     let errors = Scenario::parse(TOP, &far).unwrap_err().to_string();
     assert!(
         errors
-            .starts_with("line 2: the region \"us-east\" of the world \"three-regions\" has id = 255; simulate a copy"),
+            .starts_with("line 2: region \"us-east\" of world \"three-regions\" has id 255; the simulator supports"),
         "{errors}"
     );
 }
@@ -263,10 +257,7 @@ fn a_region_whose_number_fits_no_address_is_refused() {
 #[test]
 fn a_fault_of_a_world_that_is_not_there_is_no_second_mistake() {
     let text = "name = \"x\"\nworld = \"a.toml\"\nseconds = 9\n[[fault]]\nat = 1\nkind = \"kill\"\nnode = \"n/core/1\"\n";
-    refused(
-        text,
-        &["line 2: there is no world \"a.toml\": no such file; name one that is shipped"],
-    );
+    refused(text, &["line 2: cannot load world \"a.toml\": no such file; use a built-in world"]);
 }
 
 /// Not a proof: a great many files that are nearly right.
@@ -323,14 +314,10 @@ fn no_input_makes_it_panic() {
 fn every_key_belongs_to_a_kind_and_every_kind_has_only_keys() {
     for (kind, own) in KINDS {
         for name in *own {
-            assert!(
-                KEYS.iter().any(|key| (key.section, key.key) == ("fault", *name)),
-                "{kind}: {name}"
-            );
+            assert!(FaultKeys::FIELDS.iter().any(|key| key.key == *name), "{kind}: {name}");
         }
     }
-    let shared = ["at", "for", "kind"];
-    for key in KEYS.iter().filter(|key| key.section == "fault" && !shared.contains(&key.key)) {
+    for key in FaultKeys::FIELDS.iter().filter(|key| !COMMON_KEYS.contains(&key.key)) {
         assert!(KINDS.iter().any(|(_, own)| own.contains(&key.key)), "{}", key.key);
     }
 }
@@ -338,7 +325,8 @@ fn every_key_belongs_to_a_kind_and_every_kind_has_only_keys() {
 #[test]
 fn the_page_on_simulation_explains_every_key_and_kind() {
     let page = include_str!("../../../../../docs/internals/simulation.md");
-    for key in KEYS {
+    let keys = [ScenarioFile::FIELDS, Load::FIELDS, FaultKeys::FIELDS].concat();
+    for key in keys.iter().filter(|key| key.key != "load") {
         assert!(
             page.contains(&format!("`{}`", key.key)),
             "docs/internals/simulation.md lacks `{}`",

@@ -1,0 +1,203 @@
+//! The sections of a world file. Required keys are `Option`s, so that a section with an error can
+//! still be referenced by name without causing follow-up errors.
+
+use config::{Located, section};
+use serde::Deserialize;
+use wire::Durability;
+
+use crate::world::{ClaimValues, Fence, TenantLimits, Transit};
+
+pub(super) type Text = Located<String>;
+
+section! {
+    /// A world file.
+    pub(super) struct WorldFile {
+        /// Display name of the world.
+        name: Option<String> = required(r#""three-regions""#),
+        regions as "region": Vec<Located<Region>> = nested(),
+        zones as "zone": Vec<Located<Zone>> = nested(),
+        tenants as "tenant": Vec<Tenant> = nested(),
+        issuers as "issuer": Vec<Issuer> = nested(),
+        links as "link": Vec<Located<Link>> = nested(),
+    }
+}
+
+section! {
+    /// A region is one datacenter. A world has 1 to 64 regions.
+    pub(super) struct Region {
+        /// Numeric ID, used in conversation IDs and certificates. Never reuse one.
+        id: Option<Located<u16>> = required("1") in 1..=u16::MAX,
+        /// Name of the region and of its data directory. Up to 64 characters from a-z, 0-9 and -,
+        /// starting with a letter.
+        name: Option<Text> = required(r#""eu-west""#),
+        /// Latitude in degrees north. Coordinates determine the delay between regions that have no
+        /// `[[link]]`.
+        lat: Option<f64> = required("53.35") in -90..=90,
+        /// Longitude in degrees east.
+        lon: Option<f64> = required("-6.26") in -180..=180,
+        /// Initial number of core nodes.
+        cores: u16 = default("2") in 1..=64,
+        /// Initial number of edge nodes.
+        edges: u16 = default("1") in 1..=64,
+        /// Regions that take over its multi-region conversations if it fails, in order of
+        /// preference. Unlisted regions follow, nearest first.
+        successors: Vec<Text> = default("[]"),
+    }
+}
+
+section! {
+    /// A zone is the set of regions that may store the data of its tenants.
+    pub(super) struct Zone {
+        /// Numeric ID, used in conversation IDs. Never reuse one.
+        id: Option<Located<u16>> = required("1") in 1..=u16::MAX,
+        /// Name of the zone. Up to 64 characters from a-z, 0-9 and -, starting with a letter.
+        name: Option<Text> = required(r#""global""#),
+        /// Regions that may store the zone's data. Append new regions; never reorder them.
+        regions: Option<Vec<Text>> = required(r#"["eu-west"]"#),
+        /// Whether edges outside the zone may relay its traffic: "allow" or "deny".
+        transit: Transit = default(r#""allow""#),
+        /// Number of shards per home region and durability class.
+        shards: u16 = default("4") in 1..=1024,
+        /// How the owner of a multi-region shard confirms its ownership. "read" reads the fence on
+        /// every commit and does not depend on clocks. "lease" holds a timed lease, which saves a
+        /// round trip but assumes bounded clock drift.
+        fence: Fence = default(r#""read""#),
+        /// Recovery point objective for automatic failover. A failed region is failed over
+        /// automatically if its single-region shards can lose at most this many seconds of data. If
+        /// unset, only an operator can fail over a region.
+        // Detecting a failure takes up to 4 s, and followers poll for replicated rows every 2 s.
+        max_rpo_s: Option<u16> = optional("60") in 10..=u16::MAX,
+        /// Days to retain shard log entries that every consumer has read. A failed region must
+        /// return within this time for its unreplicated messages to be recovered.
+        // Deduplication rows, which recovery needs to detect resent messages, last 30 days.
+        log_days: u16 = default("14") in 1..=30,
+        /// The value of `regions` when the zone first stored data. Direct conversations and user
+        /// streams are permanently distributed over these regions. Defaults to `regions`, so set it
+        /// before you add a region.
+        founding_regions: Option<Vec<Text>> = optional(r#"["eu-west"]"#),
+        /// The value of `shards` when the zone first stored data. Defaults to `shards`, so set it
+        /// before you change that.
+        founding_shards: Option<u16> = optional("4") in 1..=1024,
+    }
+}
+
+section! {
+    /// A tenant is an isolated set of users and conversations. Tools use the first one by default.
+    pub(super) struct Tenant {
+        /// Name of the tenant in tokens, 1 to 128 bytes.
+        name: Option<Text> = required(r#""demo""#),
+        /// Zone that stores the tenant's data.
+        zone: Option<Text> = required(r#""global""#),
+        /// Default durability class of its conversations: "region" or "multi-region".
+        durability: Option<Located<Durability>> = required(r#""multi-region""#),
+        /// Home region of new groups. Defaults to the region of the user who creates the group.
+        home: Option<Text> = optional(r#""eu-west""#),
+        /// The `iss` claim of its users' tokens, which must also have a `tenant` claim. Requires
+        /// `jwks_file` or `jwks`. For other providers, use `[[issuer]]`.
+        issuer: Option<Text> = optional(r#""https://id.example.org""#),
+        keys: Keys = inline(),
+        client: PublicClient = inline(),
+        /// Whether only users who have authenticated at least once can be added to a conversation.
+        /// Adding another user fails with `not_found`.
+        known_members_only: bool = default("false"),
+        /// Whether users can search for each other by name: "on" or "off".
+        directory: bool = default(r#""off""#) => |switch: Switch| switch == Switch::On,
+        limits: TenantLimits = inline(),
+        /// Seconds during which an author can edit a message; 0 disables editing. Unlimited if
+        /// unset.
+        edit_window_s: Option<u32> = optional("172800") in 0..=u32::MAX,
+    }
+}
+
+section! {
+    /// An OpenID Connect identity provider that issues tokens for a tenant.
+    pub(super) struct Issuer {
+        /// The exact `iss` claim of the provider's tokens. Unless `jwks_file` or `jwks` is set, edges
+        /// fetch the keys from this URL with OpenID Connect Discovery.
+        url: Option<Text> = required(r#""https://id.example.org/realms/acme""#),
+        /// Tenant that the tokens belong to. If a provider serves several tenants, add one
+        /// `[[issuer]]` for each.
+        tenant: Option<Text> = required(r#""demo""#),
+        keys: Keys = inline(),
+        /// Accepted values of the `aud` claim. Defaults to `hearth`, or to any value if `clients` is
+        /// set.
+        audience: Option<Vec<String>> = optional(r#"["hearth"]"#),
+        /// Accepts only tokens that were issued to one of these OAuth clients.
+        clients: Option<Vec<String>> = optional(r#"["hearth-web"]"#),
+        /// Claim that is compared with `clients`. Defaults to `client_id`.
+        client_claim: Option<Text> = optional(r#""azp""#),
+        /// Claims that a token must have, each with a value or a list of allowed values. A name that
+        /// starts with / is a JSON pointer.
+        require: ClaimValues = default("{}") => claim_values,
+        /// Claim that holds the user ID. Users must not be able to change it.
+        user_claim: String = default(r#""sub""#),
+        /// Prefix for user IDs, so that one provider of a tenant cannot impersonate the users of
+        /// another.
+        user_prefix: String = default(r#""""#),
+        /// Label of the sign-in button. Defaults to the tenant's name.
+        name: Option<String> = optional(r#""Acme""#),
+        client: PublicClient = inline(),
+    }
+}
+
+section! {
+    /// The public keys of an issuer.
+    pub(super) struct Keys {
+        /// File with the issuer's public keys as a JWK Set (RFC 7517), relative to this file.
+        jwks_file: Option<Text> = optional(r#""example.jwks.json""#),
+        /// The issuer's public keys as an inline JWK Set.
+        jwks: Option<Text> = optional(r#"'{"keys":[]}'"#),
+    }
+}
+
+section! {
+    /// The OAuth client of the web page.
+    pub(super) struct PublicClient {
+        /// Public OAuth client that the web client signs in with. If set, `GET /v1/config` lists the
+        /// provider and the tenant without authentication.
+        client_id: Option<Text> = optional(r#""hearth-web""#),
+        /// Scopes that the web client requests. Defaults to `openid`.
+        scopes: Option<Text> = optional(r#""openid offline_access""#),
+        /// Resource indicator that the web client sends (RFC 8707).
+        resource: Option<Text> = optional(r#""https://chat.example.org""#),
+    }
+}
+
+section! {
+    /// The network link between two regions. It is the same in both directions.
+    pub(super) struct Link {
+        /// The two regions.
+        between: Option<Vec<Text>> = required(r#"["eu-west", "us-east"]"#),
+        /// One-way delay in milliseconds.
+        delay_ms: Option<f64> = required("34.0") in 0..=10_000,
+        /// Fraction of datagrams lost, at least 0 and less than 1.
+        loss: Located<f64> = default("0.0"),
+    }
+}
+
+#[derive(PartialEq, Deserialize)]
+#[serde(rename_all = "lowercase")]
+enum Switch {
+    On,
+    Off,
+}
+
+#[derive(Deserialize)]
+#[serde(untagged, expecting = "expected a string or a non-empty array of strings")]
+enum OneOrMany {
+    One(String),
+    Many(#[serde(deserialize_with = "non_empty")] Vec<String>),
+}
+
+fn non_empty<'de, D: serde::Deserializer<'de>>(from: D) -> Result<Vec<String>, D::Error> {
+    let values = Vec::deserialize(from)?;
+    if values.is_empty() { Err(serde::de::Error::custom("empty array")) } else { Ok(values) }
+}
+
+fn claim_values(claims: std::collections::BTreeMap<String, OneOrMany>) -> ClaimValues {
+    let expand = |(name, values)| match values {
+        OneOrMany::One(value) => (name, vec![value]),
+        OneOrMany::Many(values) => (name, values),
+    };
+    claims.into_iter().map(expand).collect()
+}
