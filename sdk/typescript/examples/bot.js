@@ -1,5 +1,5 @@
 // A bot that answers `!echo TEXT` in every conversation it is added to.
-// `EDGE=URL TOKEN=BOT-TOKEN node sdk/typescript/examples/bot.js`. See docs/hooks.md.
+// `EDGE=URL TOKEN=BOT-TOKEN node sdk/typescript/examples/bot.js`. See docs/guides/hooks.md.
 
 import process from "node:process";
 import { Client } from "@hearth/client";

@@ -12,7 +12,7 @@ num_tokens: 1
 initial_token: @TOKEN@
 auto_bootstrap: false
 
-# What Hearth asks of a server (docs/operations.md).
+# Settings that Hearth requires (docs/guides/database.md).
 commitlog_sync: batch
 paxos_variant: v2
 
