@@ -273,8 +273,9 @@ fn nobody_links_the_simulator() {
 fn each_outside_library_has_one_owner() {
     let mut findings = Vec::new();
     for member in members().iter().filter(|member| member.name != "stories") {
-        for dep in &member.deps {
-            let name = member.name.as_str();
+        let name = member.name.as_str();
+        // Benchmarks use the libraries directly as their baselines.
+        for dep in member.deps.iter().filter(|dep| name != "bench" || dep.kind == Normal) {
             let Some((_, owners)) = OWNERS.iter().find(|(library, _)| *library == dep.name) else {
                 continue;
             };

@@ -14,6 +14,7 @@
 //! | [`progress`], [`report`] | what is shown during a run, and after it |
 //!
 //! The crate also implements two related commands: [`replay`] and [`capacity`].
+//! The benchmarks in `benches/` are built only by `cargo bench`.
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
@@ -35,12 +36,12 @@ mod presence;
 mod progress;
 pub mod replay;
 mod report;
-mod samples;
+pub mod samples;
 mod sessions;
 mod storm;
 mod target;
 mod throughput;
-mod usage;
+pub mod usage;
 mod warnings;
 
 use std::time::Duration;

@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 const CURVE_POINTS: u8 = 40;
 
 #[derive(Clone)]
-pub(super) struct Samples(Histogram<u64>);
+pub struct Samples(Histogram<u64>);
 
 impl Default for Samples {
     fn default() -> Self {
@@ -17,34 +17,38 @@ impl Default for Samples {
 }
 
 impl Samples {
-    pub(super) fn record(&mut self, took: Duration) {
+    pub fn record(&mut self, took: Duration) {
         let micros = u64::try_from(took.as_micros()).unwrap_or(u64::MAX);
         self.0.record(micros).expect("the histogram grows");
     }
 
-    pub(super) fn add(&mut self, other: &Self) {
+    pub fn add(&mut self, other: &Self) {
         self.0.add(&other.0).expect("the histogram grows");
     }
 
-    pub(super) fn len(&self) -> u64 {
+    pub fn len(&self) -> u64 {
         self.0.len()
+    }
+
+    pub fn is_empty(&self) -> bool {
+        self.0.is_empty()
     }
 
     /// Milliseconds; none without samples.
     pub(super) fn at(&self, quantile: f64) -> Option<f64> {
-        (!self.0.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
+        (!self.is_empty()).then(|| self.0.value_at_quantile(quantile) as f64 / 1e3)
     }
 
-    pub(super) fn p50(&self) -> Option<f64> {
+    pub fn p50(&self) -> Option<f64> {
         self.at(0.5)
     }
 
-    pub(super) fn p99(&self) -> Option<f64> {
+    pub fn p99(&self) -> Option<f64> {
         self.at(0.99)
     }
 
-    pub(super) fn mean(&self) -> Option<f64> {
-        (!self.0.is_empty()).then(|| self.0.mean() / 1e3)
+    pub fn mean(&self) -> Option<f64> {
+        (!self.is_empty()).then(|| self.0.mean() / 1e3)
     }
 
     /// Nines of the percentile and milliseconds, as far as there are samples for them.
@@ -59,7 +63,7 @@ pub(super) fn ratio(figure: Option<f64>, control: Option<f64>) -> Option<f64> {
     Some(figure? / control.filter(|control| *control > 0.0)?)
 }
 
-pub(super) fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
+pub fn median(values: impl IntoIterator<Item = f64>) -> Option<f64> {
     let mut values: Vec<_> = values.into_iter().collect();
     values.sort_by(f64::total_cmp);
     values.get(values.len() / 2).copied()

@@ -113,7 +113,7 @@ impl CpuTicks {
     }
 }
 
-pub(super) fn resident_kib(pid: u32) -> Option<f64> {
+pub fn resident_kib(pid: u32) -> Option<f64> {
     kib(&format!("/proc/{pid}/status"), "VmRSS")
 }
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
-use hdrhistogram::Histogram;
+use hearth_bench::samples::Samples;
 use hearth_stories::deployment::{Deployment, NodeRole};
 use hearth_stories::http;
 use scylla::client::execution_profile::ExecutionProfile;
@@ -232,27 +232,26 @@ impl Bare {
         let loops: Vec<_> = (0..at_once)
             .map(|_| tokio::spawn(Self::pairs(Arc::clone(self), begun, rest)))
             .collect();
-        let mut took_us = Histogram::<u64>::new(3).unwrap();
+        let mut latencies = Samples::default();
         for pairs in loops {
-            took_us.add(pairs.await.unwrap()).unwrap();
+            latencies.add(&pairs.await.unwrap());
         }
-        #[allow(clippy::cast_precision_loss, reason = "far from 2^52")]
-        let per_s = took_us.len() as f64 / begun.elapsed().as_secs_f64();
-        Pairs { mean_ms: took_us.mean() / 1_000.0, per_s }
+        let per_s = latencies.len() as f64 / begun.elapsed().as_secs_f64();
+        Pairs { mean_ms: latencies.mean().unwrap(), per_s }
     }
 
-    async fn pairs(self: Arc<Self>, begun: Instant, rest: Duration) -> Histogram<u64> {
+    async fn pairs(self: Arc<Self>, begun: Instant, rest: Duration) -> Samples {
         let frame = vec![1u8; FRAME];
-        let mut took_us = Histogram::<u64>::new(3).unwrap();
+        let mut latencies = Samples::default();
         while begun.elapsed() < ROUND {
             let slot = self.slot.fetch_add(1, Relaxed);
             let at = Instant::now();
             self.session.execute_unpaged(&self.append, (&frame, slot / 4_096, slot)).await.unwrap();
             self.session.execute_unpaged(&self.fence, ()).await.unwrap();
-            took_us.record(u64::try_from(at.elapsed().as_micros()).unwrap()).unwrap();
+            latencies.record(at.elapsed());
             tokio::time::sleep(rest).await;
         }
-        took_us
+        latencies
     }
 
     async fn clear_away(&self) {

@@ -2,7 +2,7 @@
 //! the edge that asks; and what a message takes on disk.
 //!
 //! ```console
-//! cargo run --release -p hearth-core-region --example commit -- [SECONDS] [CONVERSATIONS] [IN
+//! cargo bench -p hearth-bench -- commit [SECONDS] [CONVERSATIONS] [IN
 //! FLIGHT EACH] [BODY BYTES] [REGIONS] [LOG SECONDS]
 //! ```
 //!
@@ -16,13 +16,16 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use consumer::Consumers;
-use hearth_core_region::{Core, CoreOptions, InboxNotifier};
+use core_region::{Core, CoreOptions, InboxNotifier};
+use hearth_bench::samples::Samples;
 use mesh::{Mesh, MeshCa, MeshOptions};
 use store::embedded::{Embedded, EmbeddedOptions};
 use topology::World;
 use wire::command::{Actor, Draft, UserCommand};
 use wire::stream::{FromOwner, Purpose, ToOwner};
 use wire::{ClientMsgId, ConversationId, ConversationKind, NodeId, ShardId, TenantId, UserId};
+
+use crate::own_cpu_s;
 
 /// Rows in memory are not at rest.
 const MEMTABLE_BYTES: u64 = 512 * 1024;
@@ -47,7 +50,7 @@ fn world(regions: usize, log_kept: Option<Duration>) -> Result<World, Box<dyn st
     Ok(world)
 }
 
-struct Asked {
+struct Settings {
     seconds: u64,
     conversations: usize,
     in_flight: usize,
@@ -55,10 +58,10 @@ struct Asked {
 }
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let mut args = std::env::args().skip(1).map(|arg| arg.parse::<usize>());
+pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error>> {
+    let mut args = args.iter().map(|arg| arg.parse::<usize>());
     let mut next = |default| args.next().unwrap_or(Ok(default));
-    let asked = Asked {
+    let settings = Settings {
         seconds: next(5)? as u64,
         conversations: next(64)?,
         in_flight: next(16)?,
@@ -99,30 +102,27 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
     while !shards.iter().all(|shard| core.status().serving().any(|its| its.shard == *shard)) {
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
-    let cpu = cpu_seconds();
+    let cpu = own_cpu_s();
     let began = Instant::now();
     let mut senders = Vec::new();
     for &shard in &shards {
-        let conversations = asked.conversations.div_ceil(shards.len());
-        let asked = Asked { conversations, ..asked };
+        let conversations = settings.conversations.div_ceil(shards.len());
+        let settings = Settings { conversations, ..settings };
         let channel = edge_mesh.open(&node, Purpose::Shard(shard)).await?;
-        senders.push(tokio::spawn(drive(shard, channel, asked)));
+        senders.push(tokio::spawn(drive(shard, channel, settings)));
     }
-    let (mut acked, mut latencies) = (0, Vec::new());
+    let mut latencies = Samples::default();
     for sender in senders {
-        let (of_shard, latencies_of_shard) = sender.await?;
-        acked += of_shard;
-        latencies.extend(latencies_of_shard);
+        latencies.add(&sender.await?);
     }
+    let acked = latencies.len();
     let took = began.elapsed().as_secs_f64();
-    let cpu_us = (cpu_seconds() - cpu) * 1e6 / acked as f64;
-    latencies.sort_unstable();
-    let at = |share: f64| latencies[((latencies.len() - 1) as f64 * share) as usize];
+    let cpu_us = (own_cpu_s() - cpu) * 1e6 / acked as f64;
     println!(
-        "{:.0} acks/s, {cpu_us:.1} us of CPU a message (edge's side included), ack p50 {:?}, p99 {:?}",
+        "{:.0} acks/s, {cpu_us:.1} us of CPU a message (edge's side included), ack p50 {:.3} ms, p99 {:.3} ms",
         acked as f64 / took,
-        at(0.5),
-        at(0.99)
+        latencies.p50().unwrap(),
+        latencies.p99().unwrap()
     );
     core.stop(Duration::from_secs(5)).await;
     for region in &world.regions {
@@ -140,9 +140,9 @@ async fn main() -> Result<(), Box<dyn std::error::Error>> {
 
 /// Keeps so many sends in flight in each of its conversations; returns how many were acknowledged,
 /// and how fast.
-async fn drive(shard: ShardId, channel: mesh::Channel, asked: Asked) -> (u64, Vec<Duration>) {
+async fn drive(shard: ShardId, channel: mesh::Channel, settings: Settings) -> Samples {
     let (mut sender, mut receiver) = channel.split();
-    let ids: Vec<ConversationId> = (0..asked.conversations)
+    let ids: Vec<ConversationId> = (0..settings.conversations)
         .map(|n| {
             let mut unique = [0; 16];
             unique[..8].copy_from_slice(&(n as u64 + 1).to_be_bytes());
@@ -151,7 +151,7 @@ async fn drive(shard: ShardId, channel: mesh::Channel, asked: Asked) -> (u64, Ve
         .collect();
     let tenant = TenantId::new("demo").expect("a name");
     let actor = Actor { tenant, user: UserId::new("ann").expect("a name"), device: None };
-    let body = "x".repeat(asked.body);
+    let body = "x".repeat(settings.body);
     let mut rid = 0;
     let mut open: HashMap<u64, (ConversationId, Instant)> = HashMap::new();
     let mut frame = |id: ConversationId, command: UserCommand, open: &mut HashMap<_, _>| {
@@ -170,14 +170,14 @@ async fn drive(shard: ShardId, channel: mesh::Channel, asked: Asked) -> (u64, Ve
     for id in &ids {
         let create = UserCommand::CreateGroup { name: "bench".into(), members: vec![] };
         sender.feed(frame(*id, create, &mut open)).await.expect("the core lives");
-        for _ in 0..asked.in_flight {
+        for _ in 0..settings.in_flight {
             n += 1;
             sender.feed(frame(*id, draft(n), &mut open)).await.expect("the core lives");
         }
     }
     sender.flush().await.expect("the core lives");
-    let until = Instant::now() + Duration::from_secs(asked.seconds);
-    let (mut acked, mut latencies) = (0, Vec::new());
+    let until = Instant::now() + Duration::from_secs(settings.seconds);
+    let mut latencies = Samples::default();
     while !open.is_empty() {
         let mut bytes = receiver.recv().await.expect("the core lives").expect("the core lives");
         loop {
@@ -186,8 +186,7 @@ async fn drive(shard: ShardId, channel: mesh::Channel, asked: Asked) -> (u64, Ve
             };
             result.expect("a send is acknowledged");
             let (id, sent) = open.remove(&rid).expect("asked");
-            acked += 1;
-            latencies.push(sent.elapsed());
+            latencies.record(sent.elapsed());
             if Instant::now() < until {
                 n += 1;
                 sender.feed(frame(id, draft(n), &mut open)).await.expect("the core lives");
@@ -199,14 +198,5 @@ async fn drive(shard: ShardId, channel: mesh::Channel, asked: Asked) -> (u64, Ve
         }
         sender.flush().await.expect("the core lives");
     }
-    (acked, latencies)
-}
-
-/// Of the whole process, user and system.
-fn cpu_seconds() -> f64 {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let ticks = |n: usize| {
-        stat.rsplit(')').next().and_then(|rest| rest.split_whitespace().nth(n)?.parse::<f64>().ok())
-    };
-    (ticks(11).unwrap_or(0.0) + ticks(12).unwrap_or(0.0)) / 100.0
+    latencies
 }

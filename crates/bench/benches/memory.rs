@@ -4,10 +4,11 @@ use std::io::Write as _;
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
+use hearth_bench::usage::resident_kib;
 use hearth_stories::mesh::Mesh;
 
+use crate::people;
 use crate::wires::Wire;
-use crate::{people, resident_kib};
 
 const ROUNDS: usize = 3;
 const USERS: usize = 40;
@@ -60,7 +61,7 @@ pub(crate) fn run() {
 }
 
 fn mib(pid: u32) -> f64 {
-    resident_kib(pid) / 1024.0
+    resident_kib(pid).unwrap() / 1024.0
 }
 
 fn fill(edge: &str, token: &str, group: &str) {

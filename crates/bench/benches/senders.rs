@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use hdrhistogram::Histogram;
+use hearth_bench::samples::Samples;
 use mio::{Events, Poll};
 
 use crate::people;
@@ -113,7 +113,7 @@ fn measure(
     cpu_s: impl Fn() -> f64,
     mut on_readable: impl FnMut(usize, Option<Instant>) -> Option<Duration>,
 ) -> Outcome {
-    let mut took_us = Histogram::<u64>::new(3).unwrap();
+    let mut latencies = Samples::default();
     let (begun, cpu_before) = (Instant::now(), cpu_s());
     let mut events = Events::with_capacity(outstanding);
     while outstanding > 0 {
@@ -122,7 +122,7 @@ fn measure(
             let now = Instant::now();
             let at = (now - begun < ROUND).then_some(now);
             if let Some(took) = on_readable(event.token().0, at) {
-                took_us.record(u64::try_from(took.as_micros()).unwrap()).unwrap();
+                latencies.record(took);
                 if at.is_none() {
                     outstanding -= 1;
                 }
@@ -130,13 +130,11 @@ fn measure(
         }
     }
     let cpu = cpu_s() - cpu_before;
-    #[allow(clippy::cast_precision_loss, reason = "far from 2^52")]
-    let (acks, ms) =
-        (took_us.len() as f64, |quantile| took_us.value_at_quantile(quantile) as f64 / 1_000.0);
+    let acks = latencies.len() as f64;
     Outcome {
         acks_per_s: acks / begun.elapsed().as_secs_f64(),
-        mean_ms: took_us.mean() / 1_000.0,
-        p99_ms: ms(0.99),
+        mean_ms: latencies.mean().unwrap(),
+        p99_ms: latencies.p99().unwrap(),
         cpu_ms_per_1000: cpu * 1_000_000.0 / acks,
     }
 }

@@ -1,21 +1,21 @@
 //! How long a region that was away takes to catch up, and a store to open, by rows.
 //!
 //! ```text
-//! cargo run --release -p hearth-store --example repair_bench -- [rows, default 100000]
+//! cargo bench -p hearth-bench -- repair [rows, default 100000]
 //! ```
 
 use std::time::Instant;
 
 use bytes::Bytes;
 use futures_util::future::try_join_all;
-use hearth_store::embedded::{Embedded, EmbeddedOptions};
+use store::embedded::{Embedded, EmbeddedOptions};
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
 
 const SHARDS: u16 = 64;
 
 #[tokio::main]
-async fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let rows: u64 = std::env::args().nth(1).map_or(Ok(100_000), |rows| rows.parse())?;
+pub(crate) async fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error>> {
+    let rows: u64 = args.first().map_or(Ok(100_000), |rows| rows.parse())?;
     let dir = tempfile::tempdir()?;
     let regions = vec![
         (RegionId(1), "one".into()),

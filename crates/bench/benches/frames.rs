@@ -1,7 +1,7 @@
 //! Frames a second and CPU a frame: a channel of the mesh beside a bare TCP loop, in the same run
 //! on the same thread.
 //!
-//! `cargo run --release -p hearth-mesh --example frames_bench [frame bytes] [seconds a case]`
+//! `cargo bench -p hearth-bench -- frames [frame bytes] [seconds a case]`
 //!
 //! Both ends run on one thread, so "a core" does all the work of both. The control writes the same
 //! length-delimited frames in the same batches on a loopback TCP connection, without encryption.
@@ -10,19 +10,21 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hearth_mesh::{Mesh, MeshCa, MeshOptions};
+use mesh::{Mesh, MeshCa, MeshOptions};
 use net::{Net, OsNet};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, BufReader};
 use wire::NodeId;
 use wire::stream::Purpose;
+
+use crate::own_cpu_s;
 
 type Error = Box<dyn std::error::Error + Send + Sync>;
 
 /// Frames written before each flush.
 const BATCHES: [u64; 3] = [1, 8, 64];
 
-fn main() -> Result<(), Error> {
-    let mut args = std::env::args().skip(1);
+pub(crate) fn run(args: &[String]) -> Result<(), Error> {
+    let mut args = args.iter();
     let frame_bytes: usize = args.next().map_or(Ok(256), |text| text.parse())?;
     let seconds: f64 = args.next().map_or(Ok(3.0), |text| text.parse())?;
     let case =
@@ -47,7 +49,7 @@ struct Case {
 struct Outcome {
     frames: u64,
     wall: Duration,
-    cpu: Duration,
+    cpu_s: f64,
 }
 
 impl Outcome {
@@ -56,7 +58,7 @@ impl Outcome {
     }
 
     fn print(&self, what: &str, control: Option<&Self>) {
-        let cpu_us = self.cpu.as_secs_f64() * 1e6 / self.frames as f64;
+        let cpu_us = self.cpu_s * 1e6 / self.frames as f64;
         let ratio = control
             .map_or(String::new(), |control| format!("{:.2}x", self.rate() / control.rate()));
         println!("{what:<28} {:>12.0} {cpu_us:>14.2} {ratio:>10}", self.rate());
@@ -68,11 +70,11 @@ async fn measure(
     sender: impl Future<Output = Result<u64, Error>> + Send + 'static,
     receiver: impl Future<Output = Result<u64, Error>> + Send + 'static,
 ) -> Result<Outcome, Error> {
-    let (began, cpu) = (Instant::now(), cpu_time());
+    let (began, cpu) = (Instant::now(), own_cpu_s());
     let sending = tokio::spawn(sender);
     let received = tokio::spawn(receiver).await??;
     assert_eq!(sending.await??, received, "every frame arrives");
-    Ok(Outcome { frames: received, wall: began.elapsed(), cpu: cpu_time() - cpu })
+    Ok(Outcome { frames: received, wall: began.elapsed(), cpu_s: own_cpu_s() - cpu })
 }
 
 impl Case {
@@ -149,14 +151,4 @@ impl Case {
         };
         measure(sending, receiving).await
     }
-}
-
-/// User and system time of this process, from /proc (in hundredths of a second); zero where there
-/// is none.
-fn cpu_time() -> Duration {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let after_name = stat.rsplit(") ").next().unwrap_or_default();
-    let ticks: u64 =
-        after_name.split(' ').skip(11).take(2).filter_map(|field| field.parse::<u64>().ok()).sum();
-    Duration::from_millis(ticks * 10)
 }

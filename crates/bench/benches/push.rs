@@ -15,7 +15,7 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use serde_json::json;
 
-use crate::{cpu_s, machine, people, tls};
+use crate::{cpu_s, machine, own_cpu_s, people, tls};
 
 const ROUNDS: u64 = 3;
 const AT_ONCE: usize = 32;
@@ -86,12 +86,12 @@ async fn control(url: &str, pushes: u64) -> Rates {
     let (client, connection) =
         hyper::client::conn::http2::handshake(TokioExecutor::new(), io).await.unwrap();
     tokio::spawn(connection);
-    let (began, before_s) = (Instant::now(), cpu_s(std::process::id()));
+    let (began, before_s) = (Instant::now(), own_cpu_s());
     let send = |_| async {
         let request = hyper::Request::post(format!("{url}/sink/bare"));
         let request = request.body(Full::new(Bytes::from_static(&BODY))).unwrap();
         client.clone().send_request(request).await.unwrap().into_body().collect().await.unwrap();
     };
     stream::iter(0..pushes).for_each_concurrent(256, send).await;
-    [began.elapsed().as_secs_f64(), cpu_s(std::process::id()) - before_s].map(|s| pushes as f64 / s)
+    [began.elapsed().as_secs_f64(), own_cpu_s() - before_s].map(|s| pushes as f64 / s)
 }

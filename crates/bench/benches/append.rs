@@ -1,7 +1,7 @@
 //! Durable appends a second of the embedded store, beside a bare group commit in the same run.
 //!
 //! ```text
-//! cargo run --release -p hearth-store --example append_bench -- [--seconds 4] [--rounds 3]
+//! cargo bench -p hearth-bench -- append [--seconds 4] [--rounds 3]
 //! [--appenders 64]
 //!     [--regions 1|3] [--dir DIR]
 //! ```
@@ -18,53 +18,43 @@ use std::sync::mpsc;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use hearth_store::Store;
-use hearth_store::embedded::{Embedded, EmbeddedOptions};
+use clap::Parser;
+use hearth_bench::samples::Samples;
+use store::Store;
+use store::embedded::{Embedded, EmbeddedOptions};
 use tokio::sync::oneshot;
 use wire::{Durability, Epoch, Position, RegionId, ShardId, Slot, ZoneId};
+
+use crate::own_cpu_s;
 
 /// With the key of 23 bytes: 324.
 const FRAME_BYTES: usize = 301;
 
+#[derive(Parser)]
+#[command(name = "append", no_binary_name = true)]
 struct Arguments {
+    #[arg(long, default_value_t = 4.0)]
     seconds: f64,
+    #[arg(long, default_value_t = 3)]
     rounds: usize,
+    #[arg(long, default_value_t = 64)]
     appenders: u16,
+    #[arg(long, default_value_t = 1)]
     regions: u16,
+    #[arg(long)]
     dir: Option<PathBuf>,
-}
-
-impl Arguments {
-    fn parse() -> Result<Self, String> {
-        let mut this = Self { seconds: 4.0, rounds: 3, appenders: 64, regions: 1, dir: None };
-        let mut words = std::env::args().skip(1);
-        while let Some(word) = words.next() {
-            let value = words.next().ok_or(format!("{word} wants a value"))?;
-            let number =
-                || value.parse::<f64>().map_err(|_| format!("{word}: {value} is not a number"));
-            match word.as_str() {
-                "--seconds" => this.seconds = number()?,
-                "--rounds" => this.rounds = number()? as usize,
-                "--appenders" => this.appenders = number()? as u16,
-                "--regions" => this.regions = number()? as u16,
-                "--dir" => this.dir = Some(value.into()),
-                _ => return Err(format!("unknown option {word}")),
-            }
-        }
-        Ok(this)
-    }
 }
 
 /// What one round of one contender did.
 struct Round {
     appends_per_s: f64,
-    p50: Duration,
-    p99: Duration,
+    p50_us: f64,
+    p99_us: f64,
     cpu_us_per_append: f64,
 }
 
-fn main() -> Result<(), Box<dyn std::error::Error>> {
-    let arguments = Arguments::parse()?;
+pub(crate) fn run(args: &[String]) -> Result<(), Box<dyn std::error::Error>> {
+    let arguments = Arguments::parse_from(args);
     let scratch = tempfile::tempdir()?;
     let dir = arguments.dir.clone().unwrap_or_else(|| scratch.path().to_owned());
     std::fs::create_dir_all(&dir)?;
@@ -92,24 +82,21 @@ fn report(arguments: &Arguments, bare: Vec<Round>, embedded: Vec<Round>) {
     );
     for (name, round) in [("bare group commit", &bare), ("embedded store", &embedded)] {
         println!(
-            "{name:<24}{:>12.0}{:>12}{:>12}{:>16.1}",
-            round.appends_per_s,
-            round.p50.as_micros(),
-            round.p99.as_micros(),
-            round.cpu_us_per_append
+            "{name:<24}{:>12.0}{:>12.0}{:>12.0}{:>16.1}",
+            round.appends_per_s, round.p50_us, round.p99_us, round.cpu_us_per_append
         );
     }
     let ratio = embedded.appends_per_s / bare.appends_per_s;
     println!("{:<24}{ratio:>12.2}\n", "ratio");
     println!(
         "{{\"bench\":\"embedded_append\",\"appenders\":{},\"regions\":{},\"bare_per_s\":{:.0},\"embedded_per_s\":{:.0},\
-         \"ratio\":{ratio:.3},\"p50_us\":{},\"p99_us\":{},\"cpu_us\":{:.1}}}",
+         \"ratio\":{ratio:.3},\"p50_us\":{:.0},\"p99_us\":{:.0},\"cpu_us\":{:.1}}}",
         arguments.appenders,
         arguments.regions,
         bare.appends_per_s,
         embedded.appends_per_s,
-        embedded.p50.as_micros(),
-        embedded.p99.as_micros(),
+        embedded.p50_us,
+        embedded.p99_us,
         embedded.cpu_us_per_append
     );
 }
@@ -128,46 +115,34 @@ async fn measure<F>(
 where
     F: Future<Output = ()> + Send,
 {
-    let (begun, cpu) = (Instant::now(), cpu());
+    let (begun, cpu) = (Instant::now(), own_cpu_s());
     let length = Duration::from_secs_f64(arguments.seconds);
     let appenders = (0..arguments.appenders).map(|n| {
         let append = append.clone();
         tokio::spawn(async move {
-            let mut took = Vec::new();
+            let mut took = Samples::default();
             for slot in 0.. {
                 let before = Instant::now();
                 if before - begun >= length {
                     break;
                 }
                 append(n, slot).await;
-                took.push(before.elapsed());
+                took.record(before.elapsed());
             }
             took
         })
     });
-    let mut took = Vec::new();
+    let mut took = Samples::default();
     for appender in appenders.collect::<Vec<_>>() {
-        took.extend(appender.await.expect("an appender does not panic"));
+        took.add(&appender.await.expect("an appender does not panic"));
     }
     let elapsed = begun.elapsed();
-    took.sort_unstable();
-    let part = |share: f64| took[((took.len() - 1) as f64 * share) as usize];
     Round {
         appends_per_s: took.len() as f64 / elapsed.as_secs_f64(),
-        p50: part(0.5),
-        p99: part(0.99),
-        cpu_us_per_append: (self::cpu() - cpu).as_secs_f64() * 1e6 / took.len() as f64,
+        p50_us: took.p50().unwrap() * 1e3,
+        p99_us: took.p99().unwrap() * 1e3,
+        cpu_us_per_append: (own_cpu_s() - cpu) * 1e6 / took.len() as f64,
     }
-}
-
-/// Processor time of this process so far. Linux; elsewhere nothing.
-fn cpu() -> Duration {
-    let stat = std::fs::read_to_string("/proc/self/stat").unwrap_or_default();
-    let after_name = stat.rsplit(')').next().unwrap_or_default();
-    let ticks: u64 =
-        after_name.split_whitespace().skip(11).take(2).filter_map(|t| t.parse::<u64>().ok()).sum();
-    // USER_HZ is 100 on every Linux that there is.
-    Duration::from_millis(ticks * 10)
 }
 
 fn frame(n: u16, slot: u64) -> Bytes {

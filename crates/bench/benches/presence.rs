@@ -2,7 +2,7 @@
 //! virtual time, with 100,000 users who each are watched by 20 others, and of whom one in a hundred
 //! changes every second.
 //!
-//! `cargo run -p hearth-conversation --example presence`
+//! `cargo bench -p hearth-bench -- presence`
 //!
 //! Prints the bytes per change and edge that wants it, and how late the edges hear. Counted is what
 //! travels between machines: frames with their length, and for every write one packet of QUIC.
@@ -11,14 +11,12 @@
 //! The control hears the same changes in the same run, without hubs: each edge tells each other one
 //! that wants them, at the same pace, in the same frames.
 
-#![allow(clippy::unwrap_used, reason = "a measurement that meets an error shall fail")]
-
 use std::collections::{BTreeMap, BTreeSet, HashMap, VecDeque};
 use std::sync::Arc;
 
-use hearth_conversation::presence::devices;
-use hearth_conversation::presence::hub::{News, StreamId};
-use hearth_conversation::presence::{Devices, Hub, Presence, Subscription, TenantUser};
+use conversation::presence::devices;
+use conversation::presence::hub::{News, StreamId};
+use conversation::presence::{Devices, Hub, Presence, Subscription, TenantUser};
 use rand::rngs::SmallRng;
 use rand::{Rng as _, SeedableRng as _};
 use wire::stream::{FromPresenceHub, PRESENCE_USERS_PER_FRAME, ToPresenceHub};
@@ -339,7 +337,7 @@ impl Mesh {
     }
 }
 
-fn main() {
+pub(crate) fn run() {
     let mut rng = SmallRng::seed_from_u64(1);
     let mut mesh = Mesh::new();
     for n in 0..USERS {

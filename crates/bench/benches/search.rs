@@ -1,7 +1,7 @@
 //! The embedded index beside bare tantivy: messages a second, bytes a message, and the time of a query
 //! behind a filter of 200 conversations. The texts are the logs in `HEARTH_IRC_LOGS`, repeated.
 //!
-//! `cargo run --release -p hearth-search --example speed [MESSAGES]`
+//! `cargo bench -p hearth-bench -- search [MESSAGES]`
 //!
 //! The control indexes text, conversation and time, and commits as often. It keeps no key, version,
 //! sender or stems. Neither side asks the owners of conversations, as a search over HTTP does.
@@ -11,11 +11,12 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use hearth_search::document::{Document, tag};
-use hearth_search::embedded::Embedded;
-use hearth_search::engine::{Engine as _, NUMBER_MAX, Order, Readable, Request};
-use hearth_search::query::Query;
-use hearth_search::words::Language;
+use hearth_bench::samples::Samples;
+use search::document::{Document, tag};
+use search::embedded::Embedded;
+use search::engine::{Engine as _, NUMBER_MAX, Order, Readable, Request};
+use search::query::Query;
+use search::words::Language;
 use tantivy::collector::TopDocs;
 use tantivy::query::{BooleanQuery, QueryParser, TermSetQuery};
 use tantivy::schema::{FAST, INDEXED, Schema, TEXT};
@@ -41,8 +42,8 @@ const ROWS: [&str; 8] = [
 ];
 
 #[tokio::main]
-async fn main() -> Result<()> {
-    let count = std::env::args().nth(1).map_or(Ok(200_000), |count| count.parse())?;
+pub(crate) async fn run(args: &[String]) -> Result<()> {
+    let count = args.first().map_or(Ok(200_000), |count| count.parse())?;
     let shard = topology::World::default_world().all_shards()[0];
     let group = |_| ConversationId { kind: ConversationKind::Group, shard, unique: rand::random() };
     let groups: Vec<_> = (0..CONVERSATIONS).map(group).collect();
@@ -155,13 +156,11 @@ fn indexed(count: usize, begun: Instant, dir: &Path) -> Result<Vec<f64>> {
 }
 
 async fn searched(words: &[&str], search: impl AsyncFn(&str) -> Result<usize>) -> Result<[f64; 3]> {
-    let (mut times_ms, mut hits) = (Vec::new(), 0);
+    let (mut times, mut hits) = (Samples::default(), 0);
     for word in words {
         let begun = Instant::now();
         hits += search(word).await?;
-        times_ms.push(begun.elapsed().as_secs_f64() * 1e3);
+        times.record(begun.elapsed());
     }
-    times_ms.sort_by(f64::total_cmp);
-    let [p50, p99] = [50, 99].map(|percent| times_ms[words.len() * percent / 100]);
-    Ok([p50, p99, hits as f64 / words.len() as f64])
+    Ok([times.p50().unwrap(), times.p99().unwrap(), hits as f64 / words.len() as f64])
 }
