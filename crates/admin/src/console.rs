@@ -10,7 +10,7 @@
 //! | [`deployment`] | how nodes are reached: over the mesh, or in this process |
 //! | [`collector`], [`history`] | the reports of all nodes, merged |
 //! | [`view`] | the mesh as `/v1/mesh` shows it |
-//! | [`order`], [`plan`] | what an operator asks, and what it would do |
+//! | [`request`], [`plan`] | what an operator asks, and what it would do |
 //! | [`service`], [`routes`], [`stream`] | the console, over HTTP |
 //!
 //! Nothing is decided by a report, and no order travels between nodes.
@@ -21,10 +21,10 @@ mod deployment;
 mod histogram;
 mod history;
 pub(crate) mod meters;
-mod order;
 mod plan;
 mod recorder;
 mod report;
+mod request;
 mod ring;
 pub(crate) mod routes;
 mod service;
@@ -33,7 +33,6 @@ mod view;
 
 pub use deployment::{Deployment, Silence};
 pub use meters::Meters;
-pub use order::{Action, Target};
 pub use recorder::Recorder;
 pub use report::{Cursor, Follower, Link, Observation, Presence, Report, Shard, Stage, State};
 pub use service::{Console, ConsoleOptions};

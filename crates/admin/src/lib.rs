@@ -3,18 +3,21 @@
 //! | module | purpose |
 //! |---|---|
 //! | [`listener`] | serves `/healthz`, `/readyz`, `/status` and `/metrics` on a dedicated port |
-//! | [`operator`] | admin commands, such as drain and reload |
+//! | [`command`] | admin commands, such as failover, and the trait that executes them |
+//! | [`operator`] | the authenticated routes of a node: admin commands, drain and reload |
 //! | [`console`] | the state of the whole mesh, as a web page and as JSON |
 //! | [`telemetry`] | log and metrics initialization |
 
 #![cfg_attr(test, allow(clippy::unwrap_used))]
 
 mod access;
+pub mod command;
 pub mod console;
 pub mod listener;
 pub mod operator;
 pub mod telemetry;
 
+pub use command::{AdminCommand, CommandHandler, Target};
 pub use listener::{Admin, AdminOptions, Readiness, serve};
-pub use operator::{Operator, Order, Reloaded, Steering};
+pub use operator::{Operator, Reloaded, Steering};
 pub use telemetry::LogFormat;

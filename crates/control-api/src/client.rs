@@ -18,7 +18,7 @@ use crate::{ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatu
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Longer than a node lets an order take before it says so.
-const ORDER_TIMEOUT: Duration = Duration::from_secs(90);
+const COMMAND_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The running mesh, as its operator sees it.
 pub struct Control {
@@ -59,9 +59,9 @@ impl Control {
     ///
     /// # Errors
     /// As [`Control::change_region`].
-    pub async fn fail_region(&self, name: &str, order: &str) -> anyhow::Result<FailoverStatus> {
+    pub async fn fail_region(&self, name: &str, command: &str) -> anyhow::Result<FailoverStatus> {
         self.mesh.region(name)?;
-        self.call(Method::POST, &format!("/v1/regions/{name}/{order}")).await
+        self.call(Method::POST, &format!("/v1/regions/{name}/{command}")).await
     }
 
     /// Kills or restores one node of a region, such as `r1/core/2`, and waits until it is done.
@@ -125,7 +125,7 @@ impl Control {
 
 /// A core of a deployment, where the local mesh is not meant.
 #[derive(clap::Args, Debug)]
-pub struct CoreAdmin {
+pub struct AdminEndpoint {
     /// Send the command to this admin endpoint of a deployment instead of the local mesh, for
     /// example http://10.0.0.7:9080
     #[arg(long, value_name = "URL", requires = "token_file")]
@@ -135,22 +135,24 @@ pub struct CoreAdmin {
     token_file: Option<PathBuf>,
 }
 
-impl CoreAdmin {
+impl AdminEndpoint {
     /// Gives the core this order, and waits until it is carried out; none when no core is named.
     ///
     /// # Errors
     /// When it is not.
-    pub async fn order<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
+    pub async fn execute<T: DeserializeOwned>(&self, path: &str) -> anyhow::Result<Option<T>> {
         let (Some(admin), Some(token_file)) = (&self.admin, &self.token_file) else {
             return Ok(None);
         };
         let token = std::fs::read_to_string(token_file)
             .with_context(|| token_file.display().to_string())?;
         let http = Plain::new(Arc::new(net::OsNet));
-        let answer =
-            tokio::time::timeout(ORDER_TIMEOUT, http.call(Method::POST, admin, path, token.trim()))
-                .await;
-        let late = || format!("{admin} did not answer within {} s", ORDER_TIMEOUT.as_secs());
+        let answer = tokio::time::timeout(
+            COMMAND_TIMEOUT,
+            http.call(Method::POST, admin, path, token.trim()),
+        )
+        .await;
+        let late = || format!("{admin} did not answer within {} s", COMMAND_TIMEOUT.as_secs());
         let (status, body) = answer
             .with_context(late)?
             .map_err(|why| anyhow::anyhow!("{admin} does not answer: {why}"))?;

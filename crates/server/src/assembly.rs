@@ -2,29 +2,26 @@
 //! ([`crate::node_process`]) or shares one with the whole mesh ([`crate::local_mesh`]): its place in the
 //! mesh, and the core, edge or worker on it.
 
+mod commands;
 mod verifier;
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::console::Action;
-use anyhow::{Context as _, bail};
-use control_api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus, ShardStatus};
-use core_region::{Core, CoreOptions, FailoverError, FailoverReport, InboxNotifier};
+use anyhow::Context as _;
+use control_api::ShardStatus;
+use core_region::{Core, CoreOptions, InboxNotifier};
 use edge::{Edge, EdgeContext, EdgeOptions, EdgeUrls};
 use mesh::{Mesh, MeshOptions};
-use serde_json::{Value, json};
 use service::Worker;
 use store::Store;
 use topology::World;
 pub(crate) use verifier::{fetch, verifier};
-use wire::{ConversationId, NodeId, NodeRole, TenantId, UserId};
+use wire::{NodeId, NodeRole};
 
 use crate::services::Services;
 
-/// A move that has not arrived by then is not waited for: it goes on by itself.
-const MOVE_WAIT: Duration = Duration::from_secs(60);
 /// Leaving the mesh may take so long.
 const LEAVE_WAIT: Duration = Duration::from_secs(1);
 
@@ -58,20 +55,6 @@ pub(crate) struct EdgePlan {
     /// The edges that clients may be sent to, given who lives.
     pub(crate) edges: Box<dyn FnOnce(&Mesh) -> EdgeUrls + Send>,
     pub(crate) options: EdgeOptions,
-}
-
-/// What an operator decides about a region.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Failing {
-    /// Others serve what lives there.
-    Over {
-        /// Although something would be missing.
-        accept_loss: bool,
-    },
-    /// Nothing yet: they ask what would be missing.
-    Preview,
-    /// It serves its own again.
-    Back,
 }
 
 /// A running node; cheap to clone.
@@ -163,124 +146,6 @@ impl Node {
         self.mesh.shutdown(LEAVE_WAIT).await;
     }
 
-    /// Fails a region over, or back, and resolves when that is done; or says what would be missing.
-    ///
-    /// # Errors
-    /// When this is no core, there is no such region, or it cannot be done.
-    pub(crate) async fn fail(
-        &self,
-        world: &World,
-        region: &str,
-        order: Failing,
-    ) -> anyhow::Result<FailoverStatus> {
-        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
-        let id = region_of(world, region)?.id;
-        let decided = match order {
-            Failing::Over { accept_loss } => core.fail_over(id, accept_loss).await,
-            Failing::Preview => core.preview_failover(id).await,
-            Failing::Back => core.fail_back(id).await,
-        };
-        let (decided, FailoverReport { zones, planned, shards }) = match decided {
-            Ok(report) => (!matches!(order, Failing::Preview), report),
-            Err(FailoverError::WouldLose { shards, .. }) => {
-                (false, FailoverReport { zones: vec![], planned: false, shards })
-            }
-            Err(error) => return Err(error.into()),
-        };
-        let shards = shards.into_iter().map(|outlook| FailoverShard {
-            shard: outlook.shard.to_string(),
-            owner: outlook.owner.map(|owner| owner.to_string()),
-            missing_frames_min: outlook.frames_missing_min,
-            window_ms: outlook.window_ms,
-            since_ms: outlook.since_ms,
-        });
-        let zones = world
-            .zones
-            .iter()
-            .filter(|zone| zones.contains(&zone.id))
-            .map(|zone| zone.name.clone());
-        let region = region.to_owned();
-        Ok(FailoverStatus {
-            region,
-            zones: zones.collect(),
-            decided,
-            planned,
-            shards: shards.collect(),
-        })
-    }
-
-    /// Moves a conversation to a region, and resolves when it is served there.
-    ///
-    /// # Errors
-    /// When this is no core, there is no such conversation or region, or it does not arrive in
-    /// time.
-    pub(crate) async fn move_conversation(
-        &self,
-        world: &World,
-        conversation: &str,
-        region: &str,
-    ) -> anyhow::Result<MoveStatus> {
-        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
-        let id: ConversationId =
-            conversation.parse().with_context(|| format!("{conversation:?}"))?;
-        let to = region_of(world, region)?;
-        let moved = tokio::time::timeout(MOVE_WAIT, core.move_conversation(id, to.id)).await;
-        let Ok(moved) = moved else {
-            bail!(
-                "it has not arrived within {} s; it goes on by itself: ask again",
-                MOVE_WAIT.as_secs()
-            );
-        };
-        let placement = moved.map_err(|refusal| anyhow::anyhow!("{}", refusal.message))?;
-        Ok(MoveStatus {
-            conversation_id: id,
-            region: to.name.clone(),
-            shard: placement.shard.to_string(),
-            moves: placement.generation,
-        })
-    }
-
-    /// Carries out a console's failover, failback or move.
-    ///
-    /// # Errors
-    /// As [`Node::fail`] and [`Node::move_conversation`]; and when a loss is not accepted.
-    pub(crate) async fn relocate(&self, world: &World, action: &Action) -> anyhow::Result<Value> {
-        let (region, order) = match *action {
-            Action::Failover { region, accept_loss } => (region, Failing::Over { accept_loss }),
-            Action::Failback(region) => (region, Failing::Back),
-            Action::Move { conversation, to } => {
-                let (id, to) = (conversation.to_string(), world.region_name(to));
-                return Ok(json!(self.move_conversation(world, &id, &to).await?));
-            }
-            ref other => bail!("{other:?} relocates nothing"),
-        };
-        let status = self.fail(world, &world.region_name(region), order).await?;
-        if !status.decided {
-            bail!(
-                "nothing has changed: {} is lost; bring it back, or accept the loss",
-                status.region
-            );
-        }
-        Ok(json!(status))
-    }
-
-    /// Ends the sessions of a tenant, or of one of its users.
-    ///
-    /// # Errors
-    /// When this is no edge, or a name is none.
-    pub(crate) fn end_sessions(
-        &self,
-        tenant: &str,
-        user: Option<&str>,
-    ) -> anyhow::Result<EndedSessions> {
-        let Part::Edge(edge) = &self.part else { bail!("{} is no edge; ask every edge", self.id) };
-        let tenant = TenantId::new(tenant)?;
-        let user = user.map(UserId::new).transpose()?;
-        let sessions = edge.end_sessions(&tenant, user.as_ref());
-        tracing::info!(%tenant, user = ?user, sessions, "an operator has ended sessions");
-        Ok(EndedSessions { sessions })
-    }
-
     /// How many other nodes it sees alive.
     pub(crate) fn peers_up(&self) -> usize {
         self.mesh.membership().borrow().nodes.len().saturating_sub(1)
@@ -351,12 +216,4 @@ impl Node {
 /// What `/readyz` says of a task that has panicked.
 pub(crate) fn panic_trouble(task: &str) -> String {
     format!("task {task} has panicked; restart the node")
-}
-
-fn region_of<'a>(world: &'a World, name: &str) -> anyhow::Result<&'a topology::world::Region> {
-    let known =
-        || world.regions.iter().map(|region| region.name.as_str()).collect::<Vec<_>>().join(", ");
-    world
-        .region_by_name(name)
-        .with_context(|| format!("no region {name:?}; there are: {}", known()))
 }

@@ -243,7 +243,8 @@ impl Process {
             .with_context(|| format!("[admin] bind: cannot listen on {bind}"))?;
         let token = config.token_file.as_deref().map(site::secret).transpose()?;
         let console = Some(self.console(token.clone()));
-        let steering = Some(Steering { operator: Arc::new(self.clone()), token });
+        let world = Arc::clone(&self.shared.site.world);
+        let steering = Some(Steering { operator: Arc::new(self.clone()), world, token });
         let mut hosts = config.hosts.clone();
         hosts.push(self.shared.site.own.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());

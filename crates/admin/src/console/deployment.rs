@@ -5,12 +5,12 @@ use serde::Serialize;
 use serde_json::Value;
 use wire::{NodeId, RegionId};
 
-use super::order::Action;
 use super::report::{Cursor, Report};
+use crate::command::{AdminCommand, CommandHandler};
 
 /// The nodes of a mesh, as one console reaches them. Errors are sentences for the operator.
 #[async_trait]
-pub trait Deployment: Send + Sync + 'static {
+pub trait Deployment: CommandHandler {
     /// Every node that should run.
     fn nodes(&self) -> Vec<NodeId>;
 
@@ -24,10 +24,7 @@ pub trait Deployment: Send + Sync + 'static {
     fn can(&self) -> &'static [&'static str];
 
     /// Checks an order and changes nothing. Of a failover it returns what would be missing.
-    async fn dry_run(&self, action: &Action) -> Result<Option<Value>, String>;
-
-    /// Resolves when the order is carried out.
-    async fn carry_out(&self, action: &Action) -> Result<Value, String>;
+    async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String>;
 }
 
 /// Why there is no report of a node.

@@ -8,8 +8,8 @@ use serde_json::Value;
 use topology::placement::{Live, Owners};
 use wire::{NodeId, ShardId};
 
-use super::order::Action;
 use super::view::View;
+use crate::command::AdminCommand;
 
 #[derive(Serialize)]
 pub(super) struct Plan {
@@ -30,24 +30,24 @@ struct Move {
 }
 
 impl Plan {
-    pub(super) fn new(view: &View<'_>, action: &Action, failover: Option<Value>) -> Self {
+    pub(super) fn new(view: &View<'_>, command: &AdminCommand, failover: Option<Value>) -> Self {
         let mut sessions = 0;
-        if let Action::Drain(target) | Action::Kill(target) = action {
+        if let AdminCommand::Drain(target) | AdminCommand::Kill(target) = command {
             let leaving = view.heard.answering().filter(|(node, _)| target.contains(node));
             sessions = leaving.filter_map(|(_, now)| now.sessions).fold(0, u64::saturating_add);
         }
-        Self { moves: moves(view, action), sessions, failover }
+        Self { moves: moves(view, command), sessions, failover }
     }
 }
 
-fn moves(view: &View<'_>, action: &Action) -> Vec<Move> {
+fn moves(view: &View<'_>, command: &AdminCommand) -> Vec<Move> {
     let name = |node: Option<&NodeId>| node.map(|node| view.world.name_of(node));
     let owner = |shard: &ShardId| view.owners.get(shard).map(|(owner, _)| *owner);
-    if let Action::Move { conversation, to } = action {
+    if let AdminCommand::Move { conversation, to } = command {
         let shard = ShardId { home: *to, ..conversation.shard };
         return vec![Move { shard: shard.to_string(), from: None, to: name(owner(&shard)) }];
     }
-    let (before, after) = (placement(view, None), placement(view, Some(action)));
+    let (before, after) = (placement(view, None), placement(view, Some(command)));
     let shards = view.world.all_shards().into_iter();
     let moved = shards.filter(|it| after.of(it) != before.of(it) && after.of(it) != owner(it));
     let moves = moved.map(|shard| Move {
@@ -59,23 +59,29 @@ fn moves(view: &View<'_>, action: &Action) -> Vec<Move> {
 }
 
 /// Who should own each shard: now, or after an action.
-fn placement(view: &View<'_>, action: Option<&Action>) -> Owners {
+fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
     let staying = view.heard.answering().filter(|(_, now)| !now.state.is_leaving());
     let mut nodes: BTreeSet<&NodeId> = staying.map(|(node, _)| node).collect();
     let mut failed_over = view.failed_over.clone();
-    match action {
-        Some(Action::Drain(target) | Action::Kill(target)) => {
+    match command {
+        Some(AdminCommand::Drain(target) | AdminCommand::Kill(target)) => {
             nodes.retain(|node| !target.contains(node));
         }
-        Some(Action::Undrain(target) | Action::Restore(target)) => {
+        Some(AdminCommand::Undrain(target) | AdminCommand::Restore(target)) => {
             nodes.extend(view.heard.nodes.keys().filter(|node| target.contains(node)));
         }
-        Some(Action::Failover { region, .. }) => {
+        Some(AdminCommand::Failover { region, .. }) => {
             let shared = view.world.zones_of(*region).filter(|zone| zone.regions.len() > 1);
             failed_over.extend(shared.map(|zone| (zone.id, *region)));
         }
-        Some(Action::Failback(region)) => failed_over.retain(|(_, home)| home != region),
-        Some(Action::Move { .. } | Action::Cut(..) | Action::Heal(..)) | None => {}
+        Some(AdminCommand::Failback(region)) => failed_over.retain(|(_, home)| home != region),
+        Some(
+            AdminCommand::Move { .. }
+            | AdminCommand::EndSessions { .. }
+            | AdminCommand::Cut(..)
+            | AdminCommand::Heal(..),
+        )
+        | None => {}
     }
     let live = Live::new(nodes.into_iter().cloned()).with_failed_over(failed_over);
     Owners::compute(view.world, &live)

@@ -17,24 +17,24 @@ use tasks::clock::unix_time;
 use tokio::sync::Semaphore;
 use tokio_util::sync::CancellationToken;
 
-use super::order::Request;
 use super::report::{EVENTS_MAX, HISTORY_S};
+use super::request::Request;
 use super::service::Console;
 use super::stream;
 use crate::access::{self, Caller, problem};
 
 /// Streams of one listener; one more is refused.
 const STREAMS_MAX: usize = 32;
-const ORDER_BYTES_MAX: usize = 4_096;
+const REQUEST_BYTES_MAX: usize = 4_096;
 
 type Shared = State<Arc<Console>>;
 
 /// Streams end with `stop`, so that the listener can.
 pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
     let places = Arc::new(Semaphore::new(STREAMS_MAX));
-    let ordering = Router::new()
-        .route("/v1/orders", post(give_order))
-        .layer(DefaultBodyLimit::max(ORDER_BYTES_MAX));
+    let commands = Router::new()
+        .route("/v1/orders", post(submit_command))
+        .layer(DefaultBodyLimit::max(REQUEST_BYTES_MAX));
     Router::new()
         .route("/console", get(Redirect::temporary("console/")))
         .route("/console/", get(page))
@@ -47,9 +47,9 @@ pub(crate) fn router(console: Arc<Console>, stop: CancellationToken) -> Router {
         .route("/v1/mesh/events", get(events))
         .route("/v1/mesh/history", get(history))
         .route("/v1/mesh/latency", get(latency))
-        .route("/v1/orders", get(orders))
-        .route("/v1/orders/{id}", get(order))
-        .merge(access::with_secret(ordering, console.options.secret.as_deref()))
+        .route("/v1/orders", get(records))
+        .route("/v1/orders/{id}", get(record))
+        .merge(access::with_secret(commands, console.options.secret.as_deref()))
         .with_state(console)
 }
 
@@ -109,18 +109,18 @@ async fn latency(State(console): Shared) -> impl IntoResponse {
     Json(console.look().await.history.latencies(unix_time().as_secs()))
 }
 
-async fn orders(State(console): Shared) -> impl IntoResponse {
-    Json(console.orders().values().cloned().collect::<Vec<_>>())
+async fn records(State(console): Shared) -> impl IntoResponse {
+    Json(console.records().values().cloned().collect::<Vec<_>>())
 }
 
-async fn order(State(console): Shared, Path(id): Path<u64>) -> Response {
-    match console.orders().get(&id) {
-        Some(order) => Json(order).into_response(),
+async fn record(State(console): Shared, Path(id): Path<u64>) -> Response {
+    match console.records().get(&id) {
+        Some(record) => Json(record).into_response(),
         None => problem(StatusCode::NOT_FOUND, "this console remembers no such order"),
     }
 }
 
-async fn give_order(
+async fn submit_command(
     State(console): Shared,
     ConnectInfo(Caller(who)): ConnectInfo<Caller>,
     request: Result<Json<Request>, JsonRejection>,
@@ -134,14 +134,16 @@ async fn give_order(
         let why = format!("{} takes these orders: {}", console.options.name, can.join(", "));
         return problem(StatusCode::BAD_REQUEST, &why);
     }
-    match request.action(&console.options.world) {
+    match request.command(&console.options.world) {
         Err(why) => problem(StatusCode::BAD_REQUEST, &why),
-        Ok(action) if request.dry_run => match console.dry_run(&action).await {
+        Ok(command) if request.dry_run => match console.dry_run(&command).await {
             Ok(plan) => Json(json!({ "plan": plan })).into_response(),
             Err(why) => problem(StatusCode::CONFLICT, &why),
         },
-        Ok(action) => match console.begin(request, action, who.to_string()) {
-            Some(order) => (StatusCode::ACCEPTED, Json(json!({ "order": order }))).into_response(),
+        Ok(command) => match console.begin(request, command, who.to_string()) {
+            Some(record) => {
+                (StatusCode::ACCEPTED, Json(json!({ "order": record }))).into_response()
+            }
             None => problem(StatusCode::TOO_MANY_REQUESTS, "too many orders are running; wait"),
         },
     }

@@ -15,11 +15,12 @@ use wire::NodeId;
 
 use super::collector::Collector;
 use super::deployment::{Deployment, Silence};
-use super::order::{Action, Order, Progress, Request, Step};
 use super::plan::Plan;
 use super::recorder::Recorder;
 use super::report::Event;
+use super::request::{CommandRecord, Progress, Request, Step};
 use super::view::View;
+use crate::command::AdminCommand;
 
 /// A node that has not answered by then is marked as silent.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
@@ -30,7 +31,7 @@ const PAGES_MAX: usize = 8;
 /// Orders at once; one more is refused.
 const RUNNING_MAX: usize = 8;
 /// Orders that are remembered; the oldest one that has ended gives way.
-const ORDERS_MAX: usize = 128;
+const RECORDS_MAX: usize = 128;
 
 /// What a console needs.
 pub struct ConsoleOptions {
@@ -53,14 +54,14 @@ pub struct Console {
     collector: Mutex<Collector>,
     /// When the last round ended. Held during a round.
     collected: tokio::sync::Mutex<Option<Instant>>,
-    orders: Mutex<BTreeMap<u64, Order>>,
+    records: Mutex<BTreeMap<u64, CommandRecord>>,
 }
 
 impl Console {
     #[must_use]
     pub fn new(options: ConsoleOptions) -> Arc<Self> {
-        let (collector, collected, orders) = Default::default();
-        Arc::new(Self { options, collector, collected, orders })
+        let (collector, collected, records) = Default::default();
+        Arc::new(Self { options, collector, collected, records })
     }
 
     /// What all nodes say, asked anew unless that is fresh. Cancel safe.
@@ -107,58 +108,59 @@ impl Console {
         mesh
     }
 
-    pub(super) async fn dry_run(&self, action: &Action) -> Result<Plan, String> {
-        let failover = self.options.deployment.dry_run(action).await?;
+    pub(super) async fn dry_run(&self, command: &AdminCommand) -> Result<Plan, String> {
+        let failover = self.options.deployment.dry_run(command).await?;
         let heard = self.look().await;
-        Ok(Plan::new(&View::new(&self.options.world, &heard), action, failover))
+        Ok(Plan::new(&View::new(&self.options.world, &heard), command, failover))
     }
 
     /// Takes an order and begins with it. None: too many are running.
     pub(super) fn begin(
         self: &Arc<Self>,
         request: Request,
-        action: Action,
+        command: AdminCommand,
         who: String,
-    ) -> Option<Order> {
-        let mut orders = self.orders();
-        let is_running = |order: &&Order| order.state == Progress::Running;
-        if orders.values().filter(is_running).count() >= RUNNING_MAX {
+    ) -> Option<CommandRecord> {
+        let mut records = self.records();
+        let is_running = |record: &&CommandRecord| record.state == Progress::Running;
+        if records.values().filter(is_running).count() >= RUNNING_MAX {
             return None;
         }
-        let id = orders.last_key_value().map_or(1, |(id, _)| id + 1);
-        if orders.len() >= ORDERS_MAX {
-            let oldest = orders.values().find(|order| !is_running(order))?.id;
-            orders.remove(&oldest);
+        let id = records.last_key_value().map_or(1, |(id, _)| id + 1);
+        if records.len() >= RECORDS_MAX {
+            let oldest = records.values().find(|record| !is_running(record))?.id;
+            records.remove(&oldest);
         }
         let step = format!("ordered from {who}: {}", request.reason);
         let (state, steps, result) = (Progress::Running, Vec::new(), Value::Null);
-        let mut order = Order { id, request, who, state, steps, result };
-        self.audit(&mut order, step);
-        orders.insert(id, order.clone());
-        self.options.tasks.spawn_until_stop("order", Arc::clone(self).run(order.clone(), action));
-        Some(order)
+        let mut record = CommandRecord { id, request, who, state, steps, result };
+        self.audit(&mut record, step);
+        records.insert(id, record.clone());
+        self.options.tasks.spawn_until_stop("order", Arc::clone(self).run(record.clone(), command));
+        Some(record)
     }
 
-    async fn run(self: Arc<Self>, mut order: Order, action: Action) {
+    async fn run(self: Arc<Self>, mut record: CommandRecord, command: AdminCommand) {
+        let outcome = self.options.deployment.execute(&command).await.and_then(require_decision);
         let step;
-        (step, order.state, order.result) = match self.options.deployment.carry_out(&action).await {
+        (step, record.state, record.result) = match outcome {
             Ok(result) => ("done".to_owned(), Progress::Done, result),
             Err(why) => (format!("failed: {why}"), Progress::Failed, json!({ "message": why })),
         };
-        self.audit(&mut order, step);
-        self.orders().insert(order.id, order);
+        self.audit(&mut record, step);
+        self.records().insert(record.id, record);
     }
 
     /// Writes a step to the log, the timeline and the order.
-    fn audit(&self, order: &mut Order, step: String) {
-        let Order { id, request, who, .. } = &*order;
-        let kind = match order.state {
+    fn audit(&self, record: &mut CommandRecord, step: String) {
+        let CommandRecord { id, request, who, .. } = &*record;
+        let kind = match record.state {
             Progress::Running => "order.started",
             Progress::Done => "order.done",
             Progress::Failed => "order.failed",
         };
         let (what, reason) = (request.to_string(), &request.reason);
-        let error = order.result["message"].as_str();
+        let error = record.result["message"].as_str();
         tracing::info!(target: "audit", order = id, what, who, reason, error, "{kind}");
         let event = Event {
             at_ms: unix_ms(),
@@ -168,7 +170,7 @@ impl Console {
             text: format!("{what}: {step}"),
             ..Event::default()
         };
-        order.steps.push(Step { at_ms: event.at_ms, text: step });
+        record.steps.push(Step { at_ms: event.at_ms, text: step });
         match &self.options.recorder {
             Some(recorder) => recorder.note(event),
             None => self.collector().note(self.options.name.clone(), event),
@@ -176,11 +178,22 @@ impl Console {
     }
 
     /// Never call it while the collector is held.
-    pub(super) fn orders(&self) -> MutexGuard<'_, BTreeMap<u64, Order>> {
-        self.orders.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(super) fn records(&self) -> MutexGuard<'_, BTreeMap<u64, CommandRecord>> {
+        self.records.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn collector(&self) -> MutexGuard<'_, Collector> {
         self.collector.lock().unwrap_or_else(PoisonError::into_inner)
     }
+}
+
+/// Turns the result of a failover that only reported its possible data loss into a failure.
+fn require_decision(result: Value) -> Result<Value, String> {
+    if result["decided"] != false {
+        return Ok(result);
+    }
+    Err(format!(
+        "nothing has changed: {} is lost; bring it back, or accept the loss",
+        result["region"].as_str().unwrap_or_default()
+    ))
 }

@@ -11,8 +11,8 @@ use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::order::Order;
 use super::report::EVENTS_MAX;
+use super::request::CommandRecord;
 use super::service::Console;
 
 const INTERVAL: Duration = Duration::from_secs(1);
@@ -32,7 +32,7 @@ type Frame = Result<Event, axum::Error>;
 struct Sent {
     mesh: Option<Value>,
     event: Option<u64>,
-    orders: BTreeMap<u64, Order>,
+    records: BTreeMap<u64, CommandRecord>,
 }
 
 /// Holds `place` for as long as it is read.
@@ -46,7 +46,7 @@ pub(super) fn frames(
             tokio::time::sleep(INTERVAL).await;
         }
         let mut frames = sent.mesh_and_events(console).await;
-        frames.extend(sent.orders(console));
+        frames.extend(sent.records(console));
         Some((stream::iter(frames), reader))
     });
     rounds.flatten()
@@ -67,10 +67,10 @@ impl Sent {
         [first].into_iter().chain(events.iter().map(|event| frame("event", event))).collect()
     }
 
-    fn orders(&mut self, console: &Console) -> Vec<Frame> {
-        let before = std::mem::replace(&mut self.orders, console.orders().clone());
-        let changed = self.orders.values().filter(|order| before.get(&order.id) != Some(order));
-        changed.map(|order| frame("order", order)).collect()
+    fn records(&mut self, console: &Console) -> Vec<Frame> {
+        let before = std::mem::replace(&mut self.records, console.records().clone());
+        let changed = self.records.values().filter(|record| before.get(&record.id) != Some(record));
+        changed.map(|record| frame("order", record)).collect()
     }
 }
 

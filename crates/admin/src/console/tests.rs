@@ -7,8 +7,8 @@ use topology::World;
 use wire::NodeId;
 
 use super::collector::Collector;
-use super::order::Request;
 use super::report::{EVENTS_MAX, Event, LIST_MAX, PAGE, Sample};
+use super::request::Request;
 use super::view::View;
 use super::*;
 
@@ -125,7 +125,7 @@ fn an_order_that_is_not_clear_is_refused_with_the_cure() {
         (json!({"kind": "cut", "region": "eu-west", "to": "eu-west", "reason": "r"}), "another"),
     ] {
         let request = serde_json::from_value::<Request>(order).map_err(|error| error.to_string());
-        let why = request.and_then(|request| request.action(&world)).unwrap_err();
+        let why = request.and_then(|request| request.command(&world)).unwrap_err();
         assert!(why.contains(cure), "{why}");
     }
 }

@@ -6,9 +6,12 @@ use hyper_util::client::legacy::Client;
 use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioExecutor;
 use net::Net;
+use topology::World;
+use wire::{ConversationId, ConversationKind};
 
 use super::*;
-use crate::operator::{Operator, Order, Reloaded};
+use crate::command::{AdminCommand, CommandHandler};
+use crate::operator::{Operator, Reloaded};
 
 async fn started(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Admin {
     started_with(readiness, None).await
@@ -102,6 +105,17 @@ struct Obedient {
     refuses: AtomicBool,
 }
 
+#[async_trait::async_trait]
+impl CommandHandler for Obedient {
+    async fn execute(&self, command: &AdminCommand) -> Result<serde_json::Value, String> {
+        let AdminCommand::Move { conversation, to } = command else {
+            return Err("unsupported".into());
+        };
+        self.asked.lock().unwrap().push("move");
+        Ok(serde_json::json!([conversation, World::default_world().region_name(*to)]))
+    }
+}
+
 impl Operator for Obedient {
     fn drain(&self) -> Result<(), String> {
         self.asked.lock().unwrap().push("drain");
@@ -111,33 +125,6 @@ impl Operator for Obedient {
     fn undrain(&self) -> Result<(), String> {
         self.asked.lock().unwrap().push("undrain");
         Ok(())
-    }
-
-    fn move_conversation(&self, conversation: String, region: String) -> Order {
-        self.asked.lock().unwrap().push("move");
-        let refused = self.refuses.load(Ordering::SeqCst);
-        Box::pin(async move {
-            if refused {
-                Err("no such conversation".into())
-            } else {
-                Ok(serde_json::json!([conversation, region]))
-            }
-        })
-    }
-
-    fn fail_over(&self, region: String, accept_loss: bool) -> Order {
-        self.asked.lock().unwrap().push("failover");
-        Box::pin(async move { Ok(serde_json::json!([region, accept_loss])) })
-    }
-
-    fn fail_back(&self, region: String) -> Order {
-        self.asked.lock().unwrap().push("failback");
-        Box::pin(async move { Err(format!("{region} is lost")) })
-    }
-
-    fn end_sessions(&self, tenant: String, user: Option<String>) -> Order {
-        self.asked.lock().unwrap().push("end");
-        Box::pin(async move { Ok(serde_json::json!([tenant, user])) })
     }
 
     fn reload(&self) -> Reloaded {
@@ -151,7 +138,10 @@ impl Operator for Obedient {
 #[tokio::test]
 async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
     let operator = Arc::new(Obedient::default());
-    let steering = Steering { operator: operator.clone(), token: Some("secret".into()) };
+    let world = Arc::new(World::default_world());
+    let shard = world.all_shards()[0];
+    let id = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
+    let steering = Steering { operator: operator.clone(), world, token: Some("secret".into()) };
     let admin = started_with(Readiness::default, Some(steering)).await;
     for token in [None, Some("wrong"), Some("")] {
         for path in [
@@ -170,8 +160,14 @@ async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
         ask(&admin, "POST", "/drain", Some("secret")).await,
         (202, r#"{"draining":true}"#.into())
     );
-    let moved = ask(&admin, "POST", "/conversations/cnv_x/move/eu-west", Some("secret")).await;
-    assert_eq!(moved, (200, r#"["cnv_x","eu-west"]"#.into()));
+    let moved =
+        ask(&admin, "POST", &format!("/conversations/{id}/move/eu-west"), Some("secret")).await;
+    assert_eq!(moved, (200, format!(r#"["{id}","eu-west"]"#)));
+    for path in
+        ["/conversations/cnv_x/move/eu-west", "/regions/x/failover", "/regions/eu-west/failback"]
+    {
+        assert_eq!(ask(&admin, "POST", path, Some("secret")).await.0, 409, "{path}");
+    }
     assert_eq!(
         ask(&admin, "POST", "/undrain", Some("secret")).await,
         (200, r#"{"draining":false}"#.into())
@@ -191,7 +187,8 @@ async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
 
 #[tokio::test]
 async fn a_node_without_a_token_takes_no_orders_and_says_what_to_do() {
-    let steering = Steering { operator: Arc::new(Obedient::default()), token: None };
+    let world = Arc::new(World::default_world());
+    let steering = Steering { operator: Arc::new(Obedient::default()), world, token: None };
     let admin = started_with(Readiness::default, Some(steering)).await;
     let (status, text) = ask(&admin, "POST", "/drain", Some("anything")).await;
     assert!(status == 403 && text.contains("[admin] token_file"), "{status} {text}");

@@ -3,7 +3,7 @@
 use clap::{Args, Subcommand};
 use cli_io::out;
 use control_api::MoveStatus;
-use control_api::client::{Control, CoreAdmin};
+use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
 use wire::ConversationId;
 
@@ -34,7 +34,7 @@ struct Move {
     #[arg(long, value_name = "REGION")]
     to: String,
     #[command(flatten)]
-    core: CoreAdmin,
+    core: AdminEndpoint,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -48,8 +48,8 @@ struct Move {
 /// When it could not be done.
 pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     let Verb::Move(asked) = options.verb;
-    let order = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
-    let moved: MoveStatus = match asked.core.order(&order).await? {
+    let command = format!("/conversations/{}/move/{}", asked.conversation, asked.to);
+    let moved: MoveStatus = match asked.core.execute(&command).await? {
         Some(moved) => moved,
         None => {
             Control::open(&asked.data.path()?)?

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use clap::{Args, Subcommand};
 use cli_io::out;
-use control_api::client::{Control, CoreAdmin};
+use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
 use control_api::{FailoverStatus, RegionStatus};
 use wire::NodeId;
@@ -63,7 +63,7 @@ struct Failover {
     #[arg(long)]
     accept_loss: bool,
     #[command(flatten)]
-    core: CoreAdmin,
+    core: AdminEndpoint,
     #[command(flatten)]
     common: Common,
 }
@@ -73,7 +73,7 @@ struct Failback {
     /// Region name
     name: String,
     #[command(flatten)]
-    core: CoreAdmin,
+    core: AdminEndpoint,
     #[command(flatten)]
     common: Common,
 }
@@ -160,8 +160,8 @@ pub(crate) async fn region(options: RegionOptions) -> anyhow::Result<()> {
         RegionVerb::Restore(named) => change(&named, "restore", "restored").await,
         RegionVerb::Drain(named) => change(&named, "drain", "drained").await,
         RegionVerb::Failover(asked) => {
-            let order = format!("failover?accept_loss={}", asked.accept_loss);
-            fail(&asked.name, &order, &asked.core, &asked.common).await
+            let command = format!("failover?accept_loss={}", asked.accept_loss);
+            fail(&asked.name, &command, &asked.core, &asked.common).await
         }
         RegionVerb::Failback(asked) => {
             fail(&asked.name, "failback", &asked.core, &asked.common).await
@@ -230,11 +230,16 @@ async fn change(named: &Named, verb: &str, done: &str) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn fail(name: &str, order: &str, core: &CoreAdmin, common: &Common) -> anyhow::Result<()> {
+async fn fail(
+    name: &str,
+    command: &str,
+    core: &AdminEndpoint,
+    common: &Common,
+) -> anyhow::Result<()> {
     let began = Instant::now();
-    let status = match core.order(&format!("/regions/{name}/{order}")).await? {
+    let status = match core.execute(&format!("/regions/{name}/{command}")).await? {
         Some(status) => status,
-        None => control(&common.data.path()?)?.fail_region(name, order).await?,
+        None => control(&common.data.path()?)?.fail_region(name, command).await?,
     };
     if common.json {
         out::json(&status)?;

@@ -4,7 +4,7 @@ use clap::{Args, Subcommand};
 use cli_io::out;
 use client::http::encode;
 use control_api::EndedSessions;
-use control_api::client::{Control, CoreAdmin};
+use control_api::client::{AdminEndpoint, Control};
 use control_api::discovery::DataDir;
 
 /// Disconnect client sessions
@@ -35,7 +35,7 @@ struct End {
     #[arg(long)]
     user: Option<String>,
     #[command(flatten)]
-    edge: CoreAdmin,
+    edge: AdminEndpoint,
     /// Print the result as JSON
     #[arg(long)]
     json: bool,
@@ -53,7 +53,7 @@ pub(crate) async fn run(options: Options) -> anyhow::Result<()> {
     if let Some(user) = &asked.user {
         query.push_str(&format!("&user={}", encode(user)));
     }
-    let ended: EndedSessions = match asked.edge.order(&format!("/sessions/end?{query}")).await? {
+    let ended: EndedSessions = match asked.edge.execute(&format!("/sessions/end?{query}")).await? {
         Some(ended) => ended,
         None => Control::open(&asked.data.path()?)?.end_sessions(&query).await?,
     };

@@ -3,19 +3,17 @@
 
 use std::sync::Arc;
 
-use admin::console::{
-    Action, Console, ConsoleOptions, Cursor, Deployment, Report, Silence, Target,
-};
+use ::admin::{AdminCommand, CommandHandler, Target};
+use admin::console::{Console, ConsoleOptions, Cursor, Deployment, Report, Silence};
 use anyhow::{bail, ensure};
 use async_trait::async_trait;
-use control_api::RegionState;
+use control_api::{EndedSessions, RegionState};
 use serde_json::{Value, json};
 use tasks::Tasks;
 use wire::{NodeId, RegionId};
 
 use super::LocalWorld;
 use super::region::Region;
-use crate::assembly::Failing;
 use crate::pages;
 
 const WHOLE_REGIONS: &str = "`hearth up` drains whole regions: name a region";
@@ -37,39 +35,48 @@ impl LocalWorld {
         self.region(&self.material.world.region_name(id))
     }
 
-    async fn preview(&self, action: &Action) -> anyhow::Result<Option<Value>> {
-        if let Action::Drain(Target::Node(_)) | Action::Undrain(Target::Node(_)) = action {
+    async fn preview(&self, command: &AdminCommand) -> anyhow::Result<Option<Value>> {
+        if let AdminCommand::Drain(Target::Node(_)) | AdminCommand::Undrain(Target::Node(_)) =
+            command
+        {
             bail!(WHOLE_REGIONS);
         }
-        let Action::Failover { region, .. } = action else { return Ok(None) };
+        let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
         let (core, world) = (self.core_beside(*region)?, &self.material.world);
-        Ok(Some(json!(core.fail(world, &world.region_name(*region), Failing::Preview).await?)))
+        Ok(Some(core.preview_failover(world, *region).await?))
     }
 
-    async fn obey(&self, action: &Action) -> anyhow::Result<Value> {
+    async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
         let world = &self.material.world;
-        match action {
-            Action::Kill(Target::Region(id)) => self.region_at(*id)?.kill().await?,
-            Action::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
-            Action::Restore(Target::Region(id)) => self.region_at(*id)?.restore().await?,
-            Action::Restore(Target::Node(id)) => self.region_of(id)?.restore_node(id).await?,
-            Action::Drain(Target::Region(id)) => self.region_at(*id)?.drain().await?,
-            Action::Undrain(Target::Region(id)) => {
+        match command {
+            AdminCommand::Kill(Target::Region(id)) => self.region_at(*id)?.kill().await?,
+            AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
+            AdminCommand::Restore(Target::Region(id)) => self.region_at(*id)?.restore().await?,
+            AdminCommand::Restore(Target::Node(id)) => self.region_of(id)?.restore_node(id).await?,
+            AdminCommand::Drain(Target::Region(id)) => self.region_at(*id)?.drain().await?,
+            AdminCommand::Undrain(Target::Region(id)) => {
                 let region = self.region_at(*id)?;
                 let state = region.status().state;
                 ensure!(state == RegionState::Drained, "the region is {state}, and not drained");
                 region.restore().await?;
             }
-            Action::Drain(Target::Node(_)) | Action::Undrain(Target::Node(_)) => {
+            AdminCommand::Drain(Target::Node(_)) | AdminCommand::Undrain(Target::Node(_)) => {
                 bail!(WHOLE_REGIONS)
             }
-            Action::Cut(a, b) => self.material.conditions.cut(a.0, b.0),
-            Action::Heal(a, b) => self.material.conditions.heal(a.0, b.0),
-            Action::Failover { region, .. } | Action::Failback(region) => {
-                return self.core_beside(*region)?.relocate(world, action).await;
+            AdminCommand::Cut(a, b) => self.material.conditions.cut(a.0, b.0),
+            AdminCommand::Heal(a, b) => self.material.conditions.heal(a.0, b.0),
+            AdminCommand::Failover { region, .. } | AdminCommand::Failback(region) => {
+                return self.core_beside(*region)?.execute(world, command).await;
             }
-            Action::Move { to, .. } => {
-                return self.a_core(|region| region.id == *to)?.relocate(world, action).await;
+            AdminCommand::EndSessions { tenant, user } => {
+                let mut ended = EndedSessions::default();
+                for edge in self.regions.iter().flat_map(|region| region.edges()) {
+                    ended.sessions += edge.end_sessions(tenant, user.as_ref())?.sessions;
+                }
+                return Ok(json!(ended));
+            }
+            AdminCommand::Move { to, .. } => {
+                return self.a_core(|region| region.id == *to)?.execute(world, command).await;
             }
         }
         Ok(json!({}))
@@ -94,11 +101,14 @@ impl Deployment for LocalWorld {
         &["drain", "undrain", "failover", "failback", "move", "kill", "restore", "cut", "heal"]
     }
 
-    async fn dry_run(&self, action: &Action) -> Result<Option<Value>, String> {
-        self.preview(action).await.map_err(|error| format!("{error:#}"))
+    async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String> {
+        self.preview(command).await.map_err(|error| format!("{error:#}"))
     }
+}
 
-    async fn carry_out(&self, action: &Action) -> Result<Value, String> {
-        self.obey(action).await.map_err(|error| format!("{error:#}"))
+#[async_trait]
+impl CommandHandler for LocalWorld {
+    async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
+        self.run_command(command).await.map_err(|error| format!("{error:#}"))
     }
 }

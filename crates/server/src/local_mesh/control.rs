@@ -3,39 +3,52 @@
 
 use std::sync::Arc;
 
+use admin::command::{CommandRoutes, Problem};
+use admin::{AdminCommand, CommandHandler, Target};
+use async_trait::async_trait;
 use axum::body::Body;
-use axum::extract::{Path, Query, Request, State};
+use axum::extract::{Path, Request, State};
 use axum::http::{StatusCode, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use axum::{Json, Router};
-use control_api::{
-    ControlProblem, EndedSessions, FailoverStatus, LinkStatus, MoveStatus, RegionStatus,
-};
-use serde::Deserialize;
+use control_api::{LinkStatus, RegionStatus};
+use serde_json::Value;
 use wire::NodeId;
 
 use super::LocalWorld;
 use super::export::ExportRequest;
-use super::region::Region;
-use crate::assembly::Failing;
 
 /// The routes, behind the token.
 pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
     let token: Arc<str> = format!("Bearer {token}").into();
+    let commands = CommandRoutes {
+        handler: Arc::new(Detached(Arc::clone(&mesh))),
+        world: Arc::clone(&mesh.material.world),
+        unknown_region: StatusCode::NOT_FOUND,
+    };
     Router::new()
         .route("/v1/regions", get(regions))
-        .route("/v1/regions/{name}/{verb}", post(change_region))
-        .route("/v1/regions/{name}/failover", post(fail_over))
-        .route("/v1/regions/{name}/failback", post(fail_back))
+        .route("/v1/regions/{region}/{verb}", post(change_region))
         .route("/v1/nodes/{region}/{role}/{name}/{verb}", post(change_node))
-        .route("/v1/conversations/{id}/move/{region}", post(move_conversation))
-        .route("/v1/sessions/end", post(end_sessions))
         .route("/v1/links/{a}/{b}/{verb}", post(change_link))
         .route("/v1/export", post(export))
-        .layer(middleware::from_fn(move |request, next| admit(Arc::clone(&token), request, next)))
         .with_state(mesh)
+        .nest("/v1", commands.router())
+        .layer(middleware::from_fn(move |request, next| admit(Arc::clone(&token), request, next)))
+}
+
+/// Runs each command in its own task, so that a client that disconnects cannot interrupt it.
+struct Detached(Arc<LocalWorld>);
+
+#[async_trait]
+impl CommandHandler for Detached {
+    async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
+        let (mesh, command) = (Arc::clone(&self.0), command.clone());
+        let task = tokio::spawn(async move { mesh.execute(&command).await });
+        task.await.map_err(|error| error.to_string())?
+    }
 }
 
 async fn admit(token: Arc<str>, request: Request, next: Next) -> Response {
@@ -57,121 +70,34 @@ async fn change_region(
     Path((name, verb)): Path<(String, String)>,
 ) -> Result<Json<RegionStatus>, Problem> {
     let region = mesh.region(&name).map_err(not_found)?;
-    carry_out(Arc::clone(&region), async move {
-        match verb.as_str() {
-            "kill" => region.kill().await,
-            "restore" => region.restore().await,
-            "drain" => region.drain().await,
-            _ => Err(anyhow::anyhow!("cannot {verb} a region; known: kill, restore, drain")),
+    let target = Target::Region(region.id);
+    let command = match verb.as_str() {
+        "kill" => AdminCommand::Kill(target),
+        "restore" => AdminCommand::Restore(target),
+        "drain" => AdminCommand::Drain(target),
+        _ => {
+            return Err(Problem::conflict(format!(
+                "cannot {verb} a region; known: kill, restore, drain"
+            )));
         }
-    })
-    .await
+    };
+    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(region.status()))
 }
 
 async fn change_node(
     State(mesh): State<Arc<LocalWorld>>,
     Path((region, role, name, verb)): Path<(String, String, String, String)>,
 ) -> Result<Json<RegionStatus>, Problem> {
-    let id: NodeId = format!("{region}/{role}/{name}")
-        .parse()
-        .map_err(|error| not_found(anyhow::Error::from(error)))?;
+    let id: NodeId = format!("{region}/{role}/{name}").parse().map_err(not_found)?;
     let region = mesh.region_of(&id).map_err(not_found)?;
-    carry_out(Arc::clone(&region), async move {
-        match verb.as_str() {
-            "kill" => region.kill_node(&id).await,
-            "restore" => region.restore_node(&id).await,
-            _ => Err(anyhow::anyhow!("cannot {verb} a node; known: kill, restore")),
-        }
-    })
-    .await
-}
-
-async fn move_conversation(
-    State(mesh): State<Arc<LocalWorld>>,
-    Path((id, region)): Path<(String, String)>,
-) -> Result<Json<MoveStatus>, Problem> {
-    let to = mesh.region(&region).map_err(not_found)?;
-    // Its own core knows the way as well as any other; of one that does not run, any will do.
-    let core = mesh.a_core(|other| other.id == to.id).map_err(conflict)?;
-    let world = Arc::clone(&mesh.material.world);
-    to_the_end(async move { core.move_conversation(&world, &id, &region).await }).await.map(Json)
-}
-
-async fn export(
-    State(mesh): State<Arc<LocalWorld>>,
-    Json(asked): Json<ExportRequest>,
-) -> Result<Body, Problem> {
-    super::export::lines(&mesh, asked).await.map_err(conflict)
-}
-
-/// Of an order to end sessions.
-#[derive(Deserialize)]
-struct Whose {
-    tenant: String,
-    user: Option<String>,
-}
-
-async fn end_sessions(
-    State(mesh): State<Arc<LocalWorld>>,
-    Query(Whose { tenant, user }): Query<Whose>,
-) -> Result<Json<EndedSessions>, Problem> {
-    let mut ended = EndedSessions::default();
-    for edge in mesh.regions.iter().flat_map(|region| region.edges()) {
-        let here = edge.end_sessions(&tenant, user.as_deref()).map_err(conflict)?;
-        ended.sessions += here.sessions;
-    }
-    Ok(Json(ended))
-}
-
-/// Of an order to fail over.
-#[derive(Deserialize)]
-struct Consent {
-    #[serde(default)]
-    accept_loss: bool,
-}
-
-async fn fail_over(
-    State(mesh): State<Arc<LocalWorld>>,
-    Path(name): Path<String>,
-    Query(Consent { accept_loss }): Query<Consent>,
-) -> Result<Json<FailoverStatus>, Problem> {
-    fail(&mesh, name, Failing::Over { accept_loss }).await
-}
-
-async fn fail_back(
-    State(mesh): State<Arc<LocalWorld>>,
-    Path(name): Path<String>,
-) -> Result<Json<FailoverStatus>, Problem> {
-    fail(&mesh, name, Failing::Back).await
-}
-
-async fn fail(
-    mesh: &LocalWorld,
-    name: String,
-    order: Failing,
-) -> Result<Json<FailoverStatus>, Problem> {
-    let region = mesh.region(&name).map_err(not_found)?;
-    let core = mesh.core_beside(region.id).map_err(conflict)?;
-    let world = Arc::clone(&mesh.material.world);
-    to_the_end(async move { core.fail(&world, &name, order).await }).await.map(Json)
-}
-
-/// Does it to the end, and says how the region is then.
-async fn carry_out(
-    region: Arc<Region>,
-    change: impl Future<Output = anyhow::Result<()>> + Send + 'static,
-) -> Result<Json<RegionStatus>, Problem> {
-    to_the_end(change).await?;
+    let command = match verb.as_str() {
+        "kill" => AdminCommand::Kill(Target::Node(id)),
+        "restore" => AdminCommand::Restore(Target::Node(id)),
+        _ => return Err(Problem::conflict(format!("cannot {verb} a node; known: kill, restore"))),
+    };
+    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
     Ok(Json(region.status()))
-}
-
-/// In a task of its own: a client that goes away does not stop half-way what it asked for.
-async fn to_the_end<T: Send + 'static>(
-    order: impl Future<Output = anyhow::Result<T>> + Send + 'static,
-) -> Result<T, Problem> {
-    let done = tokio::spawn(order).await;
-    done.map_err(|error| Problem(StatusCode::INTERNAL_SERVER_ERROR, error.to_string()))?
-        .map_err(conflict)
 }
 
 async fn change_link(
@@ -181,35 +107,24 @@ async fn change_link(
     let (first, second) =
         (mesh.region(&a).map_err(not_found)?, mesh.region(&b).map_err(not_found)?);
     if first.id == second.id {
-        return Err(conflict(anyhow::anyhow!("a link has two ends; {a} is one region")));
+        return Err(Problem::conflict(format!("a link has two ends; {a} is one region")));
     }
-    let cut = match verb.as_str() {
-        "cut" => true,
-        "heal" => false,
-        _ => return Err(conflict(anyhow::anyhow!("cannot {verb} a link; known: cut, heal"))),
+    let command = match verb.as_str() {
+        "cut" => AdminCommand::Cut(first.id, second.id),
+        "heal" => AdminCommand::Heal(first.id, second.id),
+        _ => return Err(Problem::conflict(format!("cannot {verb} a link; known: cut, heal"))),
     };
-    let conditions = &mesh.material.conditions;
-    if cut {
-        conditions.cut(first.id.0, second.id.0);
-    } else {
-        conditions.heal(first.id.0, second.id.0);
-    }
-    Ok(Json(LinkStatus { a, b, cut }))
+    Detached(mesh).execute(&command).await.map_err(Problem::conflict)?;
+    Ok(Json(LinkStatus { a, b, cut: verb == "cut" }))
 }
 
-/// What the control API answers when it does not.
-struct Problem(StatusCode, String);
+async fn export(
+    State(mesh): State<Arc<LocalWorld>>,
+    Json(request): Json<ExportRequest>,
+) -> Result<Body, Problem> {
+    super::export::lines(&mesh, request).await.map_err(Problem::conflict)
+}
 
-fn not_found(error: anyhow::Error) -> Problem {
+fn not_found(error: impl std::fmt::Display) -> Problem {
     Problem(StatusCode::NOT_FOUND, format!("{error:#}"))
-}
-
-fn conflict(error: anyhow::Error) -> Problem {
-    Problem(StatusCode::CONFLICT, format!("{error:#}"))
-}
-
-impl IntoResponse for Problem {
-    fn into_response(self) -> Response {
-        (self.0, Json(ControlProblem { message: self.1 })).into_response()
-    }
 }

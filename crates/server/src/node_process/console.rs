@@ -2,23 +2,17 @@
 //! this node can carry out itself.
 
 use std::sync::Arc;
-use std::time::Duration;
 
-use admin::Operator as _;
-use admin::console::{
-    Action, Console, ConsoleOptions, Cursor, Deployment, Report, Silence, State, Target,
-};
-use anyhow::{anyhow, bail, ensure};
+use admin::AdminCommand;
+use admin::console::{Console, ConsoleOptions, Cursor, Deployment, Report, Silence, State};
 use async_trait::async_trait;
-use serde_json::{Value, json};
+use serde_json::Value;
 use tasks::clock::unix_ms;
 use wire::{NodeId, NodeRole, RegionId};
 
 use super::{Process, reports};
-use crate::assembly::{Failing, Node};
+use crate::assembly::Node;
 use crate::{observation, pages};
-
-const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Process {
     pub(super) fn console(&self, secret: Option<String>) -> Arc<Console> {
@@ -54,46 +48,6 @@ impl Process {
         }
         recorder.report(cursor, node.and_then(observation::presence))
     }
-
-    /// The node, if the order is for it.
-    fn addressed(&self, action: &Action) -> anyhow::Result<&Node> {
-        let site = &self.shared.site;
-        if let Action::Drain(target) | Action::Undrain(target) = action {
-            ensure!(
-                *target == Target::Node(site.node.clone()),
-                "this is {}, and a node drains only itself: open the console of each node",
-                site.name
-            );
-        }
-        self.node()
-    }
-
-    async fn preview(&self, action: &Action) -> anyhow::Result<Option<Value>> {
-        let (node, world) = (self.addressed(action)?, &self.shared.site.world);
-        let Action::Failover { region, .. } = action else { return Ok(None) };
-        Ok(Some(json!(node.fail(world, &world.region_name(*region), Failing::Preview).await?)))
-    }
-
-    async fn obey(&self, action: &Action) -> anyhow::Result<Value> {
-        let (node, lifecycle) = (self.addressed(action)?, &self.shared.lifecycle);
-        match action {
-            Action::Drain(_) => {
-                self.drain().map_err(|why| anyhow!(why))?;
-                while lifecycle.state() == State::Draining {
-                    tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
-                }
-                ensure!(lifecycle.state().is_leaving(), "the drain was called off");
-            }
-            Action::Undrain(_) => self.undrain().map_err(|why| anyhow!(why))?,
-            Action::Failover { .. } | Action::Failback(_) | Action::Move { .. } => {
-                return node.relocate(&self.shared.site.world, action).await;
-            }
-            Action::Kill(_) | Action::Restore(_) | Action::Cut(..) | Action::Heal(..) => {
-                bail!("only `hearth up` rehearses failures")
-            }
-        }
-        Ok(json!({ "state": lifecycle.state() }))
-    }
 }
 
 #[async_trait]
@@ -121,11 +75,10 @@ impl Deployment for Process {
         false
     }
 
-    async fn dry_run(&self, action: &Action) -> Result<Option<Value>, String> {
-        self.preview(action).await.map_err(|error| format!("{error:#}"))
-    }
-
-    async fn carry_out(&self, action: &Action) -> Result<Value, String> {
-        self.obey(action).await.map_err(|error| format!("{error:#}"))
+    async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String> {
+        let node = self.addressed(command).map_err(|error| format!("{error:#}"))?;
+        let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
+        let preview = node.preview_failover(&self.shared.site.world, *region).await;
+        preview.map(Some).map_err(|error| format!("{error:#}"))
     }
 }

@@ -1,13 +1,17 @@
 //! What operators ask of a node while it runs.
 
-use std::sync::Arc;
+use std::time::Duration;
 
-use admin::{Operator, Order, Reloaded};
-use serde::Serialize;
-use topology::World;
+use admin::console::State;
+use admin::{AdminCommand, CommandHandler, Operator, Reloaded, Target};
+use anyhow::{anyhow, bail, ensure};
+use async_trait::async_trait;
+use serde_json::{Value, json};
 
 use super::Process;
-use crate::assembly::{Failing, Node};
+use crate::assembly::Node;
+
+const DRAIN_POLL_INTERVAL: Duration = Duration::from_millis(100);
 
 impl Operator for Process {
     fn drain(&self) -> Result<(), String> {
@@ -34,46 +38,56 @@ impl Operator for Process {
         })
     }
 
-    fn move_conversation(&self, conversation: String, region: String) -> Order {
-        self.order(move |node, world| async move {
-            node.move_conversation(&world, &conversation, &region).await
-        })
-    }
-
-    fn fail_over(&self, region: String, accept_loss: bool) -> Order {
-        self.order(move |node, world| async move {
-            node.fail(&world, &region, Failing::Over { accept_loss }).await
-        })
-    }
-
-    fn fail_back(&self, region: String) -> Order {
-        self.order(
-            move |node, world| async move { node.fail(&world, &region, Failing::Back).await },
-        )
-    }
-
-    fn end_sessions(&self, tenant: String, user: Option<String>) -> Order {
-        self.order(move |node, _| async move { node.end_sessions(&tenant, user.as_deref()) })
-    }
-
     fn reload(&self) -> Reloaded {
         self.read_again()
     }
 }
 
+#[async_trait]
+impl CommandHandler for Process {
+    async fn execute(&self, command: &AdminCommand) -> Result<Value, String> {
+        self.run_command(command).await.map_err(|error| format!("{error:#}"))
+    }
+}
+
 impl Process {
-    fn order<T: Serialize, F>(
-        &self,
-        order: impl FnOnce(Node, Arc<World>) -> F + Send + 'static,
-    ) -> Order
-    where
-        F: Future<Output = anyhow::Result<T>> + Send,
-    {
-        let node = self.node().cloned().map_err(|error| error.to_string());
-        let world = Arc::clone(&self.shared.site.world);
-        Box::pin(async move {
-            let done = order(node?, world).await.map_err(|error| format!("{error:#}"))?;
-            serde_json::to_value(done).map_err(|error| error.to_string())
-        })
+    /// The node, if the order is for it.
+    pub(super) fn addressed(&self, command: &AdminCommand) -> anyhow::Result<&Node> {
+        let site = &self.shared.site;
+        if let AdminCommand::Drain(target) | AdminCommand::Undrain(target) = command {
+            ensure!(
+                *target == Target::Node(site.node.clone()),
+                "this is {}, and a node drains only itself: open the console of each node",
+                site.name
+            );
+        }
+        self.node()
+    }
+
+    async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
+        let (node, lifecycle) = (self.addressed(command)?, &self.shared.lifecycle);
+        match command {
+            AdminCommand::Drain(_) => {
+                self.drain().map_err(|why| anyhow!(why))?;
+                while lifecycle.state() == State::Draining {
+                    tokio::time::sleep(DRAIN_POLL_INTERVAL).await;
+                }
+                ensure!(lifecycle.state().is_leaving(), "the drain was called off");
+            }
+            AdminCommand::Undrain(_) => self.undrain().map_err(|why| anyhow!(why))?,
+            AdminCommand::Failover { .. }
+            | AdminCommand::Failback(_)
+            | AdminCommand::Move { .. }
+            | AdminCommand::EndSessions { .. } => {
+                return node.execute(&self.shared.site.world, command).await;
+            }
+            AdminCommand::Kill(_)
+            | AdminCommand::Restore(_)
+            | AdminCommand::Cut(..)
+            | AdminCommand::Heal(..) => {
+                bail!("only `hearth up` rehearses failures")
+            }
+        }
+        Ok(json!({ "state": lifecycle.state() }))
     }
 }

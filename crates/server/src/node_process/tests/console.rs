@@ -46,7 +46,7 @@ async fn shows_second(admin: &Admin, state: &str) -> Value {
 
 #[tokio::test]
 async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itself() {
-    use admin::console::{Action, Deployment as _, Target};
+    use admin::{AdminCommand, CommandHandler as _, Target};
 
     let folder = Folder::new();
     let [first, second] = pair(&folder, "").await;
@@ -56,9 +56,9 @@ async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itsel
     assert_eq!(mesh["shards"][0]["stage"], "unowned");
     assert_eq!(mesh["can"], serde_json::json!([]), "it has no secret");
 
-    let drain = Action::Drain(Target::Node(second.shared.site.node.clone()));
-    assert!(first.carry_out(&drain).await.unwrap_err().contains("drains only itself"));
-    second.carry_out(&drain).await.unwrap();
+    let drain = AdminCommand::Drain(Target::Node(second.shared.site.node.clone()));
+    assert!(first.execute(&drain).await.unwrap_err().contains("drains only itself"));
+    second.execute(&drain).await.unwrap();
     shows_second(&admin, "drained").await;
     shows(&admin, "/v1/mesh/events", |all| has(all, "eu-west/edge/2", "kind", "drain.done")).await;
 

@@ -1,11 +1,13 @@
-//! An order: as an operator writes it, as a deployment gets it, and as it is remembered.
+//! An admin command as the console receives it, and the record of its execution.
 
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use topology::World;
-use wire::{ConversationId, NodeId, RegionId, ShardId};
+use wire::{ConversationId, RegionId, ShardId};
+
+use crate::command::{AdminCommand, Target};
 
 const REASON_CHARS_MAX: usize = 200;
 
@@ -23,39 +25,9 @@ pub(super) struct Request {
     pub(super) reason: String,
 }
 
-/// What an order asks, with its names found in the world.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Action {
-    Drain(Target),
-    Undrain(Target),
-    Failover { region: RegionId, accept_loss: bool },
-    Failback(RegionId),
-    Move { conversation: ConversationId, to: RegionId },
-    Kill(Target),
-    Restore(Target),
-    Cut(RegionId, RegionId),
-    Heal(RegionId, RegionId),
-}
-
-/// One node, or all nodes of a region.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Target {
-    Region(RegionId),
-    Node(NodeId),
-}
-
-impl Target {
-    pub(super) fn contains(&self, node: &NodeId) -> bool {
-        match self {
-            Self::Region(region) => node.region == *region,
-            Self::Node(own) => own == node,
-        }
-    }
-}
-
 /// An order that was taken.
 #[derive(Clone, Debug, PartialEq, Serialize)]
-pub(super) struct Order {
+pub(super) struct CommandRecord {
     pub(super) id: u64,
     #[serde(flatten)]
     pub(super) request: Request,
@@ -82,7 +54,7 @@ pub(super) struct Step {
 
 impl Request {
     /// What it asks, or what is wrong with it.
-    pub(super) fn action(&self, world: &World) -> Result<Action, String> {
+    pub(super) fn command(&self, world: &World) -> Result<AdminCommand, String> {
         self.check_reason()?;
         let region = |name: &Option<String>| -> Result<_, String> {
             let Some(name) = name else { return Ok(None) };
@@ -94,16 +66,18 @@ impl Request {
             (region, node) => region.map(Target::Region).or(node.map(Target::Node)),
         };
         Ok(match (self.kind.as_str(), target, region(&self.to)?, &self.conversation) {
-            ("drain", Some(target), None, None) => Action::Drain(target),
-            ("undrain", Some(target), None, None) => Action::Undrain(target),
-            ("kill", Some(target), None, None) => Action::Kill(target),
-            ("restore", Some(target), None, None) => Action::Restore(target),
+            ("drain", Some(target), None, None) => AdminCommand::Drain(target),
+            ("undrain", Some(target), None, None) => AdminCommand::Undrain(target),
+            ("kill", Some(target), None, None) => AdminCommand::Kill(target),
+            ("restore", Some(target), None, None) => AdminCommand::Restore(target),
             ("failover", Some(Target::Region(region)), None, None) => {
-                Action::Failover { region, accept_loss: self.accept_loss }
+                AdminCommand::Failover { region, accept_loss: self.accept_loss }
             }
-            ("failback", Some(Target::Region(region)), None, None) => Action::Failback(region),
-            ("cut", Some(Target::Region(a)), Some(b), None) if a != b => Action::Cut(a, b),
-            ("heal", Some(Target::Region(a)), Some(b), None) if a != b => Action::Heal(a, b),
+            ("failback", Some(Target::Region(region)), None, None) => {
+                AdminCommand::Failback(region)
+            }
+            ("cut", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Cut(a, b),
+            ("heal", Some(Target::Region(a)), Some(b), None) if a != b => AdminCommand::Heal(a, b),
             ("move", None, Some(to), Some(conversation)) => movement(world, conversation, to)?,
             (kind, ..) => return Err(format!("{kind} takes {}", fields_of(kind))),
         })
@@ -130,13 +104,13 @@ fn fields_of(kind: &str) -> &'static str {
     }
 }
 
-fn movement(world: &World, id: &str, to: RegionId) -> Result<Action, String> {
+fn movement(world: &World, id: &str, to: RegionId) -> Result<AdminCommand, String> {
     let conversation: ConversationId =
         id.parse().map_err(|_| format!("{id:?} is no id of a conversation"))?;
     if !world.has_shard(&ShardId { home: to, ..conversation.shard }) {
         return Err(format!("{} is outside the conversation's zone", world.region_name(to)));
     }
-    Ok(Action::Move { conversation, to })
+    Ok(AdminCommand::Move { conversation, to })
 }
 
 /// Such as `cut eu-west to us-east`.

@@ -1,0 +1,167 @@
+//! Admin commands.
+//!
+//! A command arrives through a node's admin listener, the console or the control API of the local
+//! mesh. Each of them parses it into an [`AdminCommand`] and passes it to the process's
+//! [`CommandHandler`].
+
+use std::sync::Arc;
+
+use async_trait::async_trait;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use axum::response::{IntoResponse, Response};
+use axum::routing::post;
+use axum::{Json, Router};
+use serde::Deserialize;
+use serde_json::Value;
+use topology::World;
+use wire::{ConversationId, NodeId, RegionId, TenantId, UserId};
+
+use crate::access::problem;
+
+/// An operation requested by an operator, with its names resolved.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AdminCommand {
+    /// Hands shards and sessions over to other nodes.
+    Drain(Target),
+    /// Accepts work again after a drain.
+    Undrain(Target),
+    /// Moves a region's single-region shards to other regions. If the region is down and
+    /// `accept_loss` is false, nothing changes and the result describes the possible data loss.
+    Failover { region: RegionId, accept_loss: bool },
+    /// Returns those shards to their region.
+    Failback(RegionId),
+    /// Moves a conversation to another home region.
+    Move { conversation: ConversationId, to: RegionId },
+    /// Closes the sessions of one user, or of a whole tenant.
+    EndSessions { tenant: TenantId, user: Option<UserId> },
+    /// Simulates a crash. Local mesh only.
+    Kill(Target),
+    /// Restarts killed or drained nodes. Local mesh only.
+    Restore(Target),
+    /// Drops direct traffic between two regions. Local mesh only.
+    Cut(RegionId, RegionId),
+    /// Restores direct traffic between two regions. Local mesh only.
+    Heal(RegionId, RegionId),
+}
+
+/// One node, or all nodes of a region.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Target {
+    Region(RegionId),
+    Node(NodeId),
+}
+
+impl Target {
+    pub(crate) fn contains(&self, node: &NodeId) -> bool {
+        match self {
+            Self::Region(region) => node.region == *region,
+            Self::Node(own) => own == node,
+        }
+    }
+}
+
+/// Executes admin commands for one process: a single node, or the whole local mesh.
+#[async_trait]
+pub trait CommandHandler: Send + Sync + 'static {
+    /// Runs a command to completion and returns its result as JSON.
+    ///
+    /// # Errors
+    /// Returns a message for the operator if the command is unsupported or fails.
+    async fn execute(&self, command: &AdminCommand) -> Result<Value, String>;
+}
+
+/// A rejected request: its status code and a message for the operator.
+pub struct Problem(pub StatusCode, pub String);
+
+impl Problem {
+    /// The command cannot be executed.
+    pub fn conflict(error: impl std::fmt::Display) -> Self {
+        Self(StatusCode::CONFLICT, format!("{error:#}"))
+    }
+}
+
+impl IntoResponse for Problem {
+    fn into_response(self) -> Response {
+        problem(self.0, &self.1)
+    }
+}
+
+/// The routes that admin listeners and the local control API have in common.
+#[derive(Clone)]
+pub struct CommandRoutes {
+    pub handler: Arc<dyn CommandHandler>,
+    /// Resolves region names.
+    pub world: Arc<World>,
+    /// The response status for an unknown region name.
+    pub unknown_region: StatusCode,
+}
+
+type Reply = Result<Json<Value>, Problem>;
+
+impl CommandRoutes {
+    /// Builds the router. The caller must add authentication.
+    pub fn router(self) -> Router {
+        Router::new()
+            .route("/sessions/end", post(end_sessions))
+            .route("/conversations/{id}/move/{region}", post(move_conversation))
+            .route("/regions/{region}/failover", post(fail_over))
+            .route("/regions/{region}/failback", post(fail_back))
+            .with_state(self)
+    }
+
+    async fn execute(&self, command: AdminCommand) -> Reply {
+        self.handler.execute(&command).await.map(Json).map_err(Problem::conflict)
+    }
+
+    fn region(&self, name: &str) -> Result<RegionId, Problem> {
+        self.world.region_by_name(name).map(|region| region.id).ok_or_else(|| {
+            let known: Vec<_> = self.world.regions.iter().map(|region| &*region.name).collect();
+            let message = format!("no region {name:?}; there are: {}", known.join(", "));
+            Problem(self.unknown_region, message)
+        })
+    }
+}
+
+async fn move_conversation(
+    State(routes): State<CommandRoutes>,
+    Path((id, region)): Path<(String, String)>,
+) -> Reply {
+    let to = routes.region(&region)?;
+    let conversation = id.parse().map_err(|error| Problem::conflict(format!("{id:?}: {error}")))?;
+    routes.execute(AdminCommand::Move { conversation, to }).await
+}
+
+#[derive(Deserialize)]
+struct FailoverQuery {
+    #[serde(default)]
+    accept_loss: bool,
+}
+
+async fn fail_over(
+    State(routes): State<CommandRoutes>,
+    Path(region): Path<String>,
+    Query(FailoverQuery { accept_loss }): Query<FailoverQuery>,
+) -> Reply {
+    routes.execute(AdminCommand::Failover { region: routes.region(&region)?, accept_loss }).await
+}
+
+async fn fail_back(State(routes): State<CommandRoutes>, Path(region): Path<String>) -> Reply {
+    routes.execute(AdminCommand::Failback(routes.region(&region)?)).await
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SessionsQuery {
+    tenant: String,
+    user: Option<String>,
+}
+
+async fn end_sessions(
+    State(routes): State<CommandRoutes>,
+    Query(SessionsQuery { tenant, user }): Query<SessionsQuery>,
+) -> Reply {
+    let tenant = TenantId::new(&tenant).map_err(Problem::conflict)?;
+    let user = user.as_deref().map(UserId::new).transpose().map_err(Problem::conflict)?;
+    routes.execute(AdminCommand::EndSessions { tenant, user }).await
+}

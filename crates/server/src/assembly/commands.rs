@@ -1,0 +1,135 @@
+//! The admin commands that a single node executes, whichever kind of process hosts it.
+
+use std::time::Duration;
+
+use admin::AdminCommand;
+use anyhow::bail;
+use control_api::{EndedSessions, FailoverShard, FailoverStatus, MoveStatus};
+use core_region::{Core, FailoverError, FailoverReport};
+use serde_json::{Value, json};
+use topology::World;
+use wire::{ConversationId, RegionId, TenantId, UserId};
+
+use super::{Node, Part};
+
+/// How long a command waits for a conversation to move. The move continues after the timeout.
+const MOVE_WAIT: Duration = Duration::from_secs(60);
+
+impl Node {
+    /// Executes a failover, failback or move on a core, or ends sessions on an edge.
+    ///
+    /// # Errors
+    /// Fails if the node has the wrong role for the command, or if the command fails.
+    pub(crate) async fn execute(
+        &self,
+        world: &World,
+        command: &AdminCommand,
+    ) -> anyhow::Result<Value> {
+        Ok(match *command {
+            AdminCommand::Failover { region, accept_loss } => {
+                let outcome = self.core()?.fail_over(region, accept_loss).await;
+                json!(failover_status(world, region, outcome)?)
+            }
+            AdminCommand::Failback(region) => {
+                json!(failover_status(world, region, self.core()?.fail_back(region).await)?)
+            }
+            AdminCommand::Move { conversation, to } => {
+                json!(self.move_conversation(world, conversation, to).await?)
+            }
+            AdminCommand::EndSessions { ref tenant, ref user } => {
+                json!(self.end_sessions(tenant, user.as_ref())?)
+            }
+            AdminCommand::Drain(_)
+            | AdminCommand::Undrain(_)
+            | AdminCommand::Kill(_)
+            | AdminCommand::Restore(_)
+            | AdminCommand::Cut(..)
+            | AdminCommand::Heal(..) => bail!("a node cannot execute {command:?} by itself"),
+        })
+    }
+
+    /// Reports what a failover of `region` would lose, without changing anything.
+    ///
+    /// # Errors
+    /// Fails if the node is not a core, or if the region cannot be failed over.
+    pub(crate) async fn preview_failover(
+        &self,
+        world: &World,
+        region: RegionId,
+    ) -> anyhow::Result<Value> {
+        let status = failover_status(world, region, self.core()?.preview_failover(region).await)?;
+        Ok(json!(FailoverStatus { decided: false, ..status }))
+    }
+
+    /// Ends the sessions of a tenant, or of one of its users.
+    ///
+    /// # Errors
+    /// Fails if the node is not an edge.
+    pub(crate) fn end_sessions(
+        &self,
+        tenant: &TenantId,
+        user: Option<&UserId>,
+    ) -> anyhow::Result<EndedSessions> {
+        let Part::Edge(edge) = &self.part else { bail!("{} is no edge; ask every edge", self.id) };
+        let sessions = edge.end_sessions(tenant, user);
+        tracing::info!(%tenant, user = ?user, sessions, "an operator has ended sessions");
+        Ok(EndedSessions { sessions })
+    }
+
+    async fn move_conversation(
+        &self,
+        world: &World,
+        id: ConversationId,
+        to: RegionId,
+    ) -> anyhow::Result<MoveStatus> {
+        let moved = tokio::time::timeout(MOVE_WAIT, self.core()?.move_conversation(id, to)).await;
+        let Ok(moved) = moved else {
+            bail!(
+                "it has not arrived within {} s; it goes on by itself: ask again",
+                MOVE_WAIT.as_secs()
+            );
+        };
+        let placement = moved.map_err(|refusal| anyhow::anyhow!("{}", refusal.message))?;
+        Ok(MoveStatus {
+            conversation_id: id,
+            region: world.region_name(to),
+            shard: placement.shard.to_string(),
+            moves: placement.generation,
+        })
+    }
+
+    fn core(&self) -> anyhow::Result<&Core> {
+        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
+        Ok(core)
+    }
+}
+
+/// Converts the outcome of a failover or failback. Unaccepted data loss is a status, not an error.
+fn failover_status(
+    world: &World,
+    region: RegionId,
+    outcome: Result<FailoverReport, FailoverError>,
+) -> anyhow::Result<FailoverStatus> {
+    let (decided, FailoverReport { zones, planned, shards }) = match outcome {
+        Ok(report) => (true, report),
+        Err(FailoverError::WouldLose { shards, .. }) => {
+            (false, FailoverReport { zones: vec![], planned: false, shards })
+        }
+        Err(error) => return Err(error.into()),
+    };
+    let shards = shards.into_iter().map(|outlook| FailoverShard {
+        shard: outlook.shard.to_string(),
+        owner: outlook.owner.map(|owner| owner.to_string()),
+        missing_frames_min: outlook.frames_missing_min,
+        window_ms: outlook.window_ms,
+        since_ms: outlook.since_ms,
+    });
+    let zones = world.zones.iter().filter(|zone| zones.contains(&zone.id));
+    Ok(FailoverStatus {
+        region: world.region_name(region),
+        zones: zones.map(|zone| zone.name.clone()).collect(),
+        decided,
+        planned,
+        shards: shards.collect(),
+    })
+}
