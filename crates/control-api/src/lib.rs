@@ -65,7 +65,7 @@ pub struct RegionStatus {
     pub shards: Vec<ShardStatus>,
     /// Its copy of the store.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub store: Option<CopyStatus>,
+    pub store: Option<ReplicaStatus>,
     /// The names of regions to which the direct way is cut.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub cut_from: Vec<String>,
@@ -73,7 +73,7 @@ pub struct RegionStatus {
 
 /// A region's copy of the store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct CopyStatus {
+pub struct ReplicaStatus {
     /// `open`, `full`, `failed`, `killed` or `closed`.
     pub state: String,
     /// What is left on its disk; none: not known.

@@ -29,12 +29,12 @@ const LEAVE_WAIT: Duration = Duration::from_secs(1);
 pub(crate) struct Plan {
     pub(crate) world: Arc<World>,
     pub(crate) mesh: MeshOptions,
-    pub(crate) part: PartPlan,
+    pub(crate) component: ComponentPlan,
 }
 
 /// What it does, and what it needs for that.
 #[allow(clippy::large_enum_variant, reason = "there is one a node")]
-pub(crate) enum PartPlan {
+pub(crate) enum ComponentPlan {
     Core(CorePlan),
     Edge(EdgePlan),
     /// It has no use for the limits.
@@ -62,14 +62,14 @@ pub(crate) struct EdgePlan {
 pub(crate) struct Node {
     pub(crate) id: NodeId,
     pub(crate) mesh: Mesh,
-    pub(crate) part: Part,
+    pub(crate) component: Component,
     /// The tasks of its services; an edge has none.
     services: Option<tasks::Tasks>,
 }
 
 /// What a node does.
 #[derive(Clone)]
-pub(crate) enum Part {
+pub(crate) enum Component {
     Core(Core),
     Edge(Edge),
     Worker(Box<Worker>),
@@ -81,33 +81,33 @@ impl Node {
     /// # Errors
     /// When a socket cannot be bound or a certificate is refused.
     pub(crate) async fn start(plan: Plan) -> anyhow::Result<Self> {
-        let Plan { world, mesh: mut options, part } = plan;
-        if let PartPlan::Core(core) | PartPlan::Worker(core) = &part {
+        let Plan { world, mesh: mut options, component } = plan;
+        if let ComponentPlan::Core(core) | ComponentPlan::Worker(core) = &component {
             core.services.offer(&mut options.features);
         }
         let (id, net) = (options.node.clone(), Arc::clone(&options.net));
         let mesh = Mesh::start(options)?;
-        let (part, services) = match part {
-            PartPlan::Core(CorePlan { store, limits, services }) => {
+        let (component, services) = match component {
+            ComponentPlan::Core(CorePlan { store, limits, services }) => {
                 let (site, consumers) =
                     services.start(world.clone(), mesh.clone(), store.clone(), net).await?;
                 let consumers = consumers.with(InboxNotifier::of_core());
                 let options = CoreOptions::new(id.clone(), world, mesh.clone(), store, consumers);
-                (Part::Core(Core::start(CoreOptions { limits, ..options })), Some(site.tasks))
+                (Component::Core(Core::start(CoreOptions { limits, ..options })), Some(site.tasks))
             }
-            PartPlan::Worker(CorePlan { store, services, .. }) => {
+            ComponentPlan::Worker(CorePlan { store, services, .. }) => {
                 let (site, consumers) = services.start(world, mesh.clone(), store, net).await?;
-                (Part::Worker(Box::new(Worker::start(&site, &consumers))), Some(site.tasks))
+                (Component::Worker(Box::new(Worker::start(&site, &consumers))), Some(site.tasks))
             }
-            PartPlan::Edge(EdgePlan { bind, edges, options }) => {
+            ComponentPlan::Edge(EdgePlan { bind, edges, options }) => {
                 let listener =
                     net.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
                 let (node, edges) = (id.clone(), edges(&mesh));
                 let context = EdgeContext { node, world, mesh: mesh.clone(), listener, edges };
-                (Part::Edge(Edge::start(context, options)?), None)
+                (Component::Edge(Edge::start(context, options)?), None)
             }
         };
-        Ok(Self { id, mesh, part, services })
+        Ok(Self { id, mesh, component, services })
     }
 
     /// Gives its shards to others, or asks its sessions to leave, spread over `spread`. Resolves
@@ -115,30 +115,30 @@ impl Node {
     /// Dropped, it goes on refusing what is new.
     pub(crate) async fn drain(&self, spread: Duration) {
         self.mesh.set_draining(true);
-        match &self.part {
-            Part::Core(core) => core.drain().await,
-            Part::Edge(edge) => edge.drain(spread).await,
-            Part::Worker(worker) => worker.drain().await,
+        match &self.component {
+            Component::Core(core) => core.drain().await,
+            Component::Edge(edge) => edge.drain(spread).await,
+            Component::Worker(worker) => worker.drain().await,
         }
     }
 
     /// Takes shards or sessions again.
     pub(crate) fn undrain(&self) {
-        match &self.part {
-            Part::Core(core) => core.undrain(),
-            Part::Edge(edge) => edge.undrain(),
-            Part::Worker(worker) => worker.undrain(),
+        match &self.component {
+            Component::Core(core) => core.undrain(),
+            Component::Edge(edge) => edge.undrain(),
+            Component::Worker(worker) => worker.undrain(),
         }
         self.mesh.set_draining(false);
     }
 
     /// Ends it in order; what has not ended after `wait` is dropped where it stands.
     pub(crate) async fn stop(&self, wait: Duration) {
-        match &self.part {
-            Part::Core(core) => core.stop(wait).await,
-            Part::Edge(edge) => edge.stop(wait).await,
+        match &self.component {
+            Component::Core(core) => core.stop(wait).await,
+            Component::Edge(edge) => edge.stop(wait).await,
             // It ends with its services.
-            Part::Worker(_) => {}
+            Component::Worker(_) => {}
         }
         if let Some(services) = &self.services {
             services.stop(wait).await;
@@ -153,15 +153,15 @@ impl Node {
 
     /// Open sessions; for edges.
     pub(crate) fn sessions(&self) -> Option<u64> {
-        match &self.part {
-            Part::Core(_) | Part::Worker(_) => None,
-            Part::Edge(edge) => Some(edge.status().sessions as u64),
+        match &self.component {
+            Component::Core(_) | Component::Worker(_) => None,
+            Component::Edge(edge) => Some(edge.status().sessions as u64),
         }
     }
 
     /// The shards that it serves.
     pub(crate) fn serves(&self) -> Vec<ShardStatus> {
-        let Part::Core(core) = &self.part else { return Vec::new() };
+        let Component::Core(core) = &self.component else { return Vec::new() };
         let status = core.status();
         let served = status.serving().map(|shard| ShardStatus {
             shard: shard.shard.to_string(),
@@ -194,8 +194,8 @@ impl Node {
         if let Some(why) = self.mesh.outlived() {
             troubles.push(format!("mesh: every other node refuses this one: {why}"));
         }
-        match &self.part {
-            Part::Core(core) => {
+        match &self.component {
+            Component::Core(core) => {
                 if self.is_held_dead() {
                     troubles.push("mesh: every other core holds this one for dead".to_owned());
                 }
@@ -205,8 +205,8 @@ impl Node {
                     troubles.push("shards are being claimed".to_owned());
                 }
             }
-            Part::Edge(edge) => panicked.extend(edge.status().panicked),
-            Part::Worker(_) => {}
+            Component::Edge(edge) => panicked.extend(edge.status().panicked),
+            Component::Worker(_) => {}
         }
         troubles.extend(panicked.into_iter().map(panic_trouble));
         troubles

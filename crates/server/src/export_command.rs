@@ -17,7 +17,7 @@ use topology::addresses::HostPort;
 
 use self::local::LocalLog;
 use crate::node_process::config::CoreConfig;
-use crate::node_process::{site, store};
+use crate::node_process::{context, store};
 use crate::services::Services;
 
 /// Continuously export a zone's events to Kafka, NATS or a file, in order and at least once
@@ -27,11 +27,11 @@ use crate::services::Services;
 )]
 pub struct Options {
     #[command(subcommand)]
-    to: To,
+    destination: Destination,
 }
 
 #[derive(Subcommand, Debug)]
-enum To {
+enum Destination {
     /// Export to a Kafka topic, keyed by conversation
     #[command(
         after_help = "Example:\n  hearth export kafka kafka-1:9092 --topic hearth --zone eu --cursor kafka.cursor"
@@ -123,17 +123,21 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     cli_io::runtime::wait_for(execute(options))
 }
 
-async fn execute(Options { to }: Options) -> anyhow::Result<()> {
+async fn execute(Options { destination }: Options) -> anyhow::Result<()> {
     admin::telemetry::init(LogFormat::Text, "info,scylla=off,rskafka=off,async_nats=off");
-    let (To::Kafka { log, .. } | To::Nats { log, .. } | To::File { log, .. }) = &to;
+    let (Destination::Kafka { log, .. }
+    | Destination::Nats { log, .. }
+    | Destination::File { log, .. }) = &destination;
     // First, so that a missing cargo feature is reported before any connection is attempted.
-    let mut sink = to.sink()?;
+    let mut sink = destination.sink()?;
     let source: Box<dyn Source> = match &log.config {
-        Some(config) => Box::new(Box::pin(deployed(config, &log.zone, &to.hosts())).await?),
+        Some(config) => {
+            Box::new(Box::pin(deployed(config, &log.zone, &destination.hosts())).await?)
+        }
         None => {
             let dir = log.data.path()?;
             LocalMesh::find(&dir)?;
-            let local = LocalLog { dir, zone: log.zone.clone(), hosts: to.hosts() };
+            let local = LocalLog { dir, zone: log.zone.clone(), hosts: destination.hosts() };
             local.check().await?;
             Box::new(local)
         }
@@ -149,7 +153,7 @@ async fn execute(Options { to }: Options) -> anyhow::Result<()> {
 
 async fn deployed(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<ZoneLog> {
     let config = CoreConfig::read(file)?;
-    let world = Arc::new(site::read_world(&config.common.who.world)?);
+    let world = Arc::new(context::read_world(&config.common.who.world)?);
     let region = world.node_named(&config.common.who.node)?.region;
     let zone = Services::read(config.services.file.as_deref())?.exportable(&world, zone, hosts)?;
     if !zone.regions.contains(&region) {
@@ -160,7 +164,7 @@ async fn deployed(file: &Path, zone: &str, hosts: &[String]) -> anyhow::Result<Z
     Ok(ZoneLog { zone: zone.id, store: cluster.store().await?, world, tasks: Tasks::new("export") })
 }
 
-impl To {
+impl Destination {
     fn hosts(&self) -> Vec<String> {
         match self {
             Self::Kafka { brokers, .. } | Self::Nats { brokers, .. } => {

@@ -3,19 +3,19 @@
 //!
 //! Every node of the world runs in a runtime of its own ([`node`]), so that killing a node or a
 //! region ([`region`]) drops its tasks and sockets where they stand, as the death of a process
-//! would; what they share is [`material`]. The other commands reach it through [`control`] and find
+//! would; what they share is [`resources`]. The other commands reach it through [`control`] and find
 //! it by what [`data`] keeps.
 
+mod banner;
 mod certificates;
 mod console;
 mod control;
-mod copy;
 mod data;
 pub(crate) mod export;
-mod greeting;
-mod material;
 mod node;
 mod region;
+mod replica;
+mod resources;
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -32,8 +32,8 @@ use tasks::{Signals, Tasks};
 use wire::{NodeId, NodeRole, RegionId};
 
 use self::data::Data;
-use self::material::{How, Material};
 use self::region::Region;
+use self::resources::{ResourceOptions, Resources};
 use crate::assembly::{Node, panic_trouble};
 use crate::limits::UpLimits;
 use crate::services::Services;
@@ -92,7 +92,7 @@ pub struct Options {
 
 /// The mesh that runs.
 struct LocalWorld {
-    material: Arc<Material>,
+    resources: Arc<Resources>,
     regions: Vec<Arc<Region>>,
 }
 
@@ -122,11 +122,18 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     let Options { wan, tls, accept_loss, redis, .. } = &options;
     let services = Services::read(options.services.as_deref())?;
     let services = if options.no_services { services } else { services.with_defaults() };
-    let how =
-        How { limits, services, world_dir: &world_dir, wan: *wan, tls: *tls, accept_loss, redis };
-    let (material, report) = Material::gather(&data, world, ports, &how)?;
-    say_what_was_found(&report);
-    let mesh = Arc::new(LocalWorld::new(material));
+    let settings = ResourceOptions {
+        limits,
+        services,
+        world_dir: &world_dir,
+        wan: *wan,
+        tls: *tls,
+        accept_loss,
+        redis,
+    };
+    let (resources, report) = Resources::gather(&data, world, ports, &settings)?;
+    print_recovery_findings(&report);
+    let mesh = Arc::new(LocalWorld::new(resources));
     let started = mesh.regions.iter().try_for_each(|region| region.start());
     let outcome = match started {
         Ok(()) => control.block_on(serve(&mesh, &data, &options, &mut signals)),
@@ -134,7 +141,7 @@ pub fn run(options: Options) -> anyhow::Result<()> {
     };
     let stopped = control.block_on(mesh.stop());
     control.shutdown_timeout(Duration::from_secs(1));
-    mesh.material.store.close();
+    mesh.resources.store.close();
     outcome.and(stopped)
 }
 
@@ -144,7 +151,7 @@ fn zone_and_server(text: &str) -> Result<(String, String), String> {
 }
 
 /// Tells what was not as it should be; that a replica is new is no news.
-fn say_what_was_found(report: &OpenReport) {
+fn print_recovery_findings(report: &OpenReport) {
     for region in &report.regions {
         for finding in region.findings.iter().filter(|finding| **finding != Finding::Created) {
             out::note(format_args!("{}: {finding}", region.name));
@@ -161,7 +168,7 @@ async fn serve(
 ) -> anyhow::Result<()> {
     let tasks = Tasks::new("up");
     let sockets = net::OsNet;
-    let bind = mesh.material.ports.control();
+    let bind = mesh.resources.ports.control();
     let listener =
         sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
     let mut secret = [0; 16];
@@ -169,11 +176,11 @@ async fn serve(
     let token = format!("{:032x}", u128::from_be_bytes(secret));
     let router = control::router(Arc::clone(mesh), token.clone());
     tasks.spawn("control", admin::serve(listener, router, tasks.stopping()));
-    let (store, world) = (Arc::clone(&mesh.material.store), Arc::clone(&mesh.material.world));
-    tasks.spawn("copies", copy::measure(store, world, tasks.stopping()));
+    let (store, world) = (Arc::clone(&mesh.resources.store), Arc::clone(&mesh.resources.world));
+    tasks.spawn("copies", replica::measure(store, world, tasks.stopping()));
     let console = mesh.console(token.clone(), tasks.clone());
     for region in &mesh.regions {
-        let bind = mesh.material.ports.admin(&region.about.name);
+        let bind = mesh.resources.ports.admin(&region.about.name);
         let listener =
             sockets.listen(bind).await.with_context(|| format!("cannot listen on {bind}"))?;
         let (asked, supervised) = (Arc::clone(region), tasks.clone());
@@ -195,7 +202,7 @@ async fn serve(
         pid: std::process::id(),
         control: format!("http://{bind}"),
         control_token: token,
-        ca: mesh.material.certificates.as_ref().map(|certificates| certificates.ca.clone()),
+        ca: mesh.resources.certificates.as_ref().map(|certificates| certificates.ca.clone()),
         regions: mesh.regions.iter().map(|region| region.about.clone()).collect(),
         tenants: mesh.tenants(),
     };
@@ -205,7 +212,7 @@ async fn serve(
     if options.json {
         out::json(&ready(&local))?;
     } else {
-        greeting::print(mesh, &local, data.dir(), options.wan)?;
+        banner::print(mesh, &local, data.dir(), options.wan)?;
     }
     signals.next().await;
     if !options.json {
@@ -227,23 +234,23 @@ fn ready(local: &LocalMesh) -> Ready {
 }
 
 impl LocalWorld {
-    fn new(material: Material) -> Self {
-        let material = Arc::new(material);
-        let world = Arc::clone(&material.world);
+    fn new(resources: Resources) -> Self {
+        let resources = Arc::new(resources);
+        let world = Arc::clone(&resources.world);
         let regions = world.regions.iter().map(|region| {
             let edges: Vec<_> = region.nodes().filter(|node| node.role == NodeRole::Edge).collect();
-            let edges: Vec<_> = edges.iter().map(|edge| material.edge_url(edge)).collect();
+            let edges: Vec<_> = edges.iter().map(|edge| resources.edge_url(edge)).collect();
             let about = LocalRegion {
                 name: region.name.clone(),
                 zones: world.zones_of(region.id).map(|zone| zone.name.clone()).collect(),
                 edge: edges.first().cloned().unwrap_or_default(),
                 edges,
-                admin: format!("http://{}", material.ports.admin(&region.name)),
+                admin: format!("http://{}", resources.ports.admin(&region.name)),
             };
-            Arc::new(Region::new(&material, region.id, about))
+            Arc::new(Region::new(&resources, region.id, about))
         });
         let regions = regions.collect();
-        Self { material, regions }
+        Self { resources, regions }
     }
 
     /// Ends all nodes in order: the edges of all regions first, because any core may owe them an
@@ -270,7 +277,7 @@ impl LocalWorld {
     }
 
     fn region_of(&self, node: &NodeId) -> anyhow::Result<Arc<Region>> {
-        let nodes = self.material.world.nodes();
+        let nodes = self.resources.world.nodes();
         let known = || nodes.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
         let found =
             self.regions.iter().find(|region| region.id == node.region && nodes.contains(node));
@@ -278,22 +285,25 @@ impl LocalWorld {
     }
 
     /// One that runs, if possible in such a region.
-    fn a_core(&self, is_best: impl Fn(&Region) -> bool) -> anyhow::Result<Node> {
+    fn running_core(&self, is_best: impl Fn(&Region) -> bool) -> anyhow::Result<Node> {
         let (best, others): (Vec<_>, Vec<_>) =
             self.regions.iter().partition(|region| is_best(region));
-        best.into_iter().chain(others).find_map(|region| region.a_core()).context("no core runs")
+        best.into_iter()
+            .chain(others)
+            .find_map(|region| region.running_core())
+            .context("no core runs")
     }
 
     /// One of another region that shares a zone with this one, which may be lost.
-    fn core_beside(&self, region: RegionId) -> anyhow::Result<Node> {
-        let zones = || self.material.world.zones_of(region);
-        self.a_core(|other| {
+    fn core_in_peer_region(&self, region: RegionId) -> anyhow::Result<Node> {
+        let zones = || self.resources.world.zones_of(region);
+        self.running_core(|other| {
             other.id != region && zones().any(|zone| zone.regions.contains(&other.id))
         })
     }
 
     fn tenants(&self) -> Vec<LocalTenant> {
-        let world = &self.material.world;
+        let world = &self.resources.world;
         let tenants = world.tenants.iter().map(|tenant| LocalTenant {
             name: tenant.id.to_string(),
             zone: world.zone(tenant.zone).map(|zone| zone.name.clone()).unwrap_or_default(),
@@ -304,7 +314,7 @@ impl LocalWorld {
 
     /// Until every shard of the world has an owner.
     async fn wait_until_served(&self) -> anyhow::Result<()> {
-        let wanted = self.material.world.all_shards().len();
+        let wanted = self.resources.world.all_shards().len();
         let begun = Instant::now();
         loop {
             let served: usize =

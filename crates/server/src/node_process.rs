@@ -3,10 +3,10 @@
 //! | module | what |
 //! |---|---|
 //! | [`config`] | the file that it is started with |
-//! | [`site`] | what that file leads to: the world, the addresses, the certificate |
+//! | [`context`] | what that file leads to: the world, the addresses, the certificate |
 //! | [`store`] | a core's cluster: found, checked, watched |
-//! | [`access`] | by what a core and its cluster prove who they are |
-//! | [`losses`] | regions, datacenters and redundancy that are lost |
+//! | [`store_credentials`] | by what a core and its cluster prove who they are |
+//! | [`outages`] | regions, datacenters and redundancy that are lost |
 //! | [`peers`] | looks the names of the other nodes up, again and again |
 //! | [`lifecycle`] | whether it starts, serves, drains or ends |
 //! | [`status`] | `/readyz` and `/status` |
@@ -22,21 +22,21 @@
 //! [`crate::assembly`] puts the node itself together, as it does for `hearth up`. The admin
 //! endpoint answers from the first moment, so that a node that waits for its store says so.
 
-mod access;
 pub(crate) mod config;
 mod console;
+pub(crate) mod context;
 mod lifecycle;
-mod losses;
 mod operator;
 pub mod origins;
+mod outages;
 mod peers;
 mod proxies;
 mod redis;
 mod reload;
 mod reports;
-pub(crate) mod site;
 mod status;
 pub(crate) mod store;
+mod store_credentials;
 mod tls;
 mod trust;
 
@@ -57,12 +57,12 @@ use wire::version::Features;
 
 use self::config::{CoreConfig, EdgeConfig, Role};
 pub use self::config::{core_example, edge_example, worker_example};
+use self::context::NodeContext;
 use self::lifecycle::Lifecycle;
-use self::losses::Losses;
-use self::site::Site;
+use self::outages::Outages;
 use self::store::Health;
 use self::trust::TrustAnchors;
-use crate::assembly::{CorePlan, EdgePlan, Node, PartPlan, Plan};
+use crate::assembly::{ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::services::Services;
 
 /// Tasks that only look may take so long to end.
@@ -150,7 +150,7 @@ struct Process {
 }
 
 struct Shared {
-    site: Site,
+    context: NodeContext,
     role: Role,
     addresses: watch::Sender<Arc<Addresses>>,
     /// Not there while it starts.
@@ -159,7 +159,7 @@ struct Shared {
     /// A core's connection to its store; not there while it starts.
     store: OnceLock<Scylla>,
     health: Arc<Health>,
-    losses: Arc<Losses>,
+    outages: Arc<Outages>,
     recorder: Arc<Recorder>,
     /// An edge's keys.
     trust: Option<TrustAnchors>,
@@ -206,27 +206,28 @@ impl Process {
 
     /// Reads everything that can be wrong before anything runs.
     fn new(role: Role) -> anyhow::Result<Self> {
-        let site = Site::read(role.common(), role.node_role())?;
+        let context = NodeContext::read(role.common(), role.node_role())?;
         let trust = match &role {
             Role::Core(_) | Role::Worker(_) => None,
             Role::Edge(config) => {
-                tls::read(&config.edge, &site)?;
-                Some(TrustAnchors::load(&config.auth, &site)?)
+                tls::read(&config.edge, &context)?;
+                Some(TrustAnchors::load(&config.auth, &context)?)
             }
         };
-        let addresses = watch::Sender::new(Arc::new(site.addresses()?));
+        let addresses = watch::Sender::new(Arc::new(context.addresses()?));
         let (node, tasks) = (OnceLock::new(), Tasks::new("process"));
-        let (world, now_ms) = (Arc::clone(&site.world), tasks::clock::unix_ms());
-        let recorder = Arc::new(Recorder::new(site.node.clone(), world, Meters::current(), now_ms));
+        let (world, now_ms) = (Arc::clone(&context.world), tasks::clock::unix_ms());
+        let recorder =
+            Arc::new(Recorder::new(context.node.clone(), world, Meters::current(), now_ms));
         let shared = Shared {
-            site,
+            context,
             role,
             addresses,
             node,
             lifecycle: Lifecycle::default(),
             store: OnceLock::new(),
             health: Arc::default(),
-            losses: Arc::default(),
+            outages: Arc::default(),
             recorder,
             trust,
             tasks,
@@ -241,12 +242,12 @@ impl Process {
             .listen(bind)
             .await
             .with_context(|| format!("[admin] bind: cannot listen on {bind}"))?;
-        let token = config.token_file.as_deref().map(site::secret).transpose()?;
+        let token = config.token_file.as_deref().map(context::secret).transpose()?;
         let console = Some(self.console(token.clone()));
-        let world = Arc::clone(&self.shared.site.world);
+        let world = Arc::clone(&self.shared.context.world);
         let steering = Some(Steering { operator: Arc::new(self.clone()), world, token });
         let mut hosts = config.hosts.clone();
-        hosts.push(self.shared.site.own.mesh.host.clone());
+        hosts.push(self.shared.context.own.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());
         let (readiness, status) =
             (Arc::new(move || ready.readiness()), Arc::new(move || status.status()));
@@ -256,21 +257,21 @@ impl Process {
     /// Starts the node.
     async fn start(&self) -> anyhow::Result<()> {
         let shared = &self.shared;
-        let site = &shared.site;
+        let context = &shared.context;
         let net: Arc<dyn Net> = Arc::new(OsNet);
-        let part = match &shared.role {
-            Role::Core(config) => PartPlan::Core(self.core_plan(config).await?),
-            Role::Worker(config) => PartPlan::Worker(self.core_plan(config).await?),
-            Role::Edge(config) => PartPlan::Edge(self.edge_plan(config)?),
+        let component = match &shared.role {
+            Role::Core(config) => ComponentPlan::Core(self.core_plan(config).await?),
+            Role::Worker(config) => ComponentPlan::Worker(self.core_plan(config).await?),
+            Role::Edge(config) => ComponentPlan::Edge(self.edge_plan(config)?),
         };
-        let bind = site.mesh_bind(&shared.role.common().mesh);
+        let bind = context.mesh_bind(&shared.role.common().mesh);
         let mut mesh =
-            MeshOptions::new(site.node.clone(), site.identity()?, bind, Arc::clone(&net));
+            MeshOptions::new(context.node.clone(), context.identity()?, bind, Arc::clone(&net));
         mesh.features = Features::all_except(&shared.role.common().mesh.withhold_features);
-        mesh.admission = site.admission(&shared.addresses.borrow())?;
-        mesh.world = site.world.claim();
-        mesh.advertise = Some(peers::own(&*net, &site.own.mesh, bind).await?);
-        let node = Node::start(Plan { world: Arc::clone(&site.world), mesh, part }).await?;
+        mesh.admission = context.admission(&shared.addresses.borrow())?;
+        mesh.world = context.world.claim();
+        mesh.advertise = Some(peers::own(&*net, &context.own.mesh, bind).await?);
+        let node = Node::start(Plan { world: Arc::clone(&context.world), mesh, component }).await?;
         let follow = peers::follow(
             node.mesh.clone(),
             net,
@@ -279,11 +280,11 @@ impl Process {
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("peers", follow);
-        let regions = losses::watch_regions(
+        let regions = outages::watch_regions(
             node.clone(),
-            Arc::clone(&site.world),
+            Arc::clone(&context.world),
             shared.addresses.subscribe(),
-            Arc::clone(&shared.losses),
+            Arc::clone(&shared.outages),
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("regions", regions);
@@ -293,27 +294,27 @@ impl Process {
         shared.lifecycle.begin();
         self.start_reporting(node);
         self.tell_of_mesh();
-        tracing::info!(node = %site.name, id = %site.node, region = %site.region, "started");
+        tracing::info!(node = %context.name, id = %context.node, region = %context.region, "started");
         Ok(())
     }
 
     /// Waits for its store.
     async fn core_plan(&self, config: &CoreConfig) -> anyhow::Result<CorePlan> {
-        let (shared, site) = (&self.shared, &self.shared.site);
+        let (shared, context) = (&self.shared, &self.shared.context);
         let services = Services::read(config.services.file.as_deref())?;
-        let (connection, store) = store::open(config, site, &shared.health).await?;
+        let (connection, store) = store::open(config, context, &shared.health).await?;
         let watch = store::watch(
             store.clone(),
-            store::kinds(&site.world, site.node.region),
+            store::kinds(&context.world, context.node.region),
             Arc::clone(&shared.health),
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("store", watch);
-        let datacenters = losses::watch_store(
+        let datacenters = outages::watch_store(
             connection.clone(),
-            Arc::clone(&site.world),
+            Arc::clone(&context.world),
             config.store.datacenters.values().cloned().collect(),
-            Arc::clone(&shared.losses),
+            Arc::clone(&shared.outages),
             shared.tasks.stopping(),
         );
         shared.tasks.spawn("datacenters", datacenters);
@@ -335,21 +336,25 @@ impl Process {
 
     fn edge_plan(&self, config: &EdgeConfig) -> anyhow::Result<EdgePlan> {
         let shared = &self.shared;
-        let url = shared.site.own.url.clone().context("an edge of nodes.toml has a url")?;
+        let url = shared.context.own.url.clone().context("an edge of nodes.toml has a url")?;
         let trust = shared.trust.as_ref().context("an edge has keys")?;
         let addresses = shared.addresses.subscribe();
         let (more, known) = (config.edge.origins.clone(), shared.addresses.subscribe());
         let options = edge::EdgeOptions {
-            tls: tls::read(&config.edge, &shared.site)?,
+            tls: tls::read(&config.edge, &shared.context)?,
             proxies: config.edge.proxies(),
             public_url: url,
-            regional: redis::regional(&config.redis, &shared.site.world, shared.site.node.region)?,
+            regional: redis::regional(
+                &config.redis,
+                &shared.context.world,
+                shared.context.node.region,
+            )?,
             limits: config.limits.clone(),
             origins: Arc::new(move |origin| origins::allows(&more, &known.borrow(), origin)),
             fetch: Some(crate::assembly::fetch),
             web: crate::pages::chat(),
             dev_login: None,
-            verifier: Arc::new(trust.verifier(&shared.site.world, &shared.site)?),
+            verifier: Arc::new(trust.verifier(&shared.context.world, &shared.context)?),
         };
         Ok(EdgePlan {
             bind: config.edge.bind,

@@ -8,7 +8,7 @@ use core_region::{FollowerStatus, ShardStatus};
 use tasks::clock::unix_ms;
 use tokio::time::{Instant, timeout};
 
-use crate::assembly::{Node, Part};
+use crate::assembly::{Component, Node};
 
 /// Takeovers follow a change of members within this time.
 const UNSETTLED: Duration = Duration::from_secs(5);
@@ -46,7 +46,7 @@ pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness
     now.members = node.mesh.membership().borrow().nodes.keys().cloned().collect();
     now.links = links(node);
     now.sessions = node.sessions();
-    if let Part::Core(core) = &node.part {
+    if let Component::Core(core) = &node.component {
         let status = core.status();
         now.shards = status.shards.iter().filter_map(shard).collect();
         now.followers = status.followers.iter().filter_map(follower).collect();
@@ -57,7 +57,7 @@ pub(crate) fn observe(node: Option<&Node>, (state, readiness): (State, Readiness
 
 /// Of an edge.
 pub(crate) fn presence(node: &Node) -> Option<Presence> {
-    let Part::Edge(edge) = &node.part else { return None };
+    let Component::Edge(edge) = &node.component else { return None };
     let [online, away, dnd] = edge.presence_counts();
     Some(Presence { online, away, dnd })
 }

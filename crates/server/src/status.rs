@@ -10,7 +10,7 @@ use serde::Serialize;
 use topology::World;
 use wire::{NodeId, NodeRole};
 
-use crate::assembly::{Node, Part};
+use crate::assembly::{Component, Node};
 
 /// `GET /status`.
 #[derive(Debug, Serialize)]
@@ -161,7 +161,7 @@ fn peers_up(world: &World, node: &Node) -> Vec<Peer> {
 }
 
 fn leases(node: &Node) -> Option<BTreeMap<&'static str, Vec<String>>> {
-    let Part::Worker(worker) = &node.part else { return None };
+    let Component::Worker(worker) = &node.component else { return None };
     let mut leases = BTreeMap::<_, Vec<_>>::new();
     for (consumer, shard) in worker.running() {
         leases.entry(consumer).or_default().push(shard.to_string());
@@ -170,7 +170,7 @@ fn leases(node: &Node) -> Option<BTreeMap<&'static str, Vec<String>>> {
 }
 
 fn shards(world: &World, node: &Node) -> Option<Vec<Shard>> {
-    let Part::Core(core) = &node.part else { return None };
+    let Component::Core(core) = &node.component else { return None };
     let shards = core.status().shards.into_iter().map(|shard| Shard {
         shard: shard.shard.to_string(),
         stage: stage(shard.stage),
@@ -185,7 +185,7 @@ fn shards(world: &World, node: &Node) -> Option<Vec<Shard>> {
 }
 
 fn links(world: &World, node: &Node) -> Option<Vec<Link>> {
-    let Part::Edge(edge) = &node.part else { return None };
+    let Component::Edge(edge) = &node.component else { return None };
     let links = edge.status().links.into_iter().map(|link| Link {
         shard: link.shard.to_string(),
         owner: link.owner.as_ref().map(|owner| world.name_of(owner)),
@@ -201,7 +201,7 @@ fn digest(node: Option<&Node>, world: &World) -> u64 {
 }
 
 fn shed(node: &Node) -> Option<Vec<&'static str>> {
-    let Part::Edge(edge) = &node.part else { return None };
+    let Component::Edge(edge) = &node.component else { return None };
     Some(names(edge.status().shed))
 }
 
@@ -211,7 +211,7 @@ fn names(shed: &[Work]) -> Vec<&'static str> {
 
 /// A core that serves a shard does not replicate it.
 fn replication(node: &Node) -> Option<Vec<Replica>> {
-    let Part::Core(core) = &node.part else { return None };
+    let Component::Core(core) = &node.component else { return None };
     let followers = core.status().followers.into_iter().filter(|follower| !follower.serves);
     let followers = followers.map(|follower| Replica {
         shard: follower.shard.to_string(),

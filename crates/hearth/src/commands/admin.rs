@@ -17,11 +17,11 @@ use server::schema_command;
 )]
 pub(crate) struct Options {
     #[command(subcommand)]
-    what: What,
+    command: Command,
 }
 
 #[derive(Subcommand, Debug)]
-enum What {
+enum Command {
     Ca(ca::Options),
     Keys(keys::Options),
     Schema(schema_command::Options),
@@ -52,11 +52,11 @@ enum Kind {
 /// # Errors
 /// When it could not do what the command says.
 pub(crate) fn run(options: Options) -> anyhow::Result<()> {
-    match options.what {
-        What::Ca(options) => ca::run(&options),
-        What::Keys(options) => keys::run(&options),
-        What::Schema(options) => schema_command::run(options),
-        What::Config { kind } => Ok(out::line(example(kind).trim_end())?),
+    match options.command {
+        Command::Ca(options) => ca::run(&options),
+        Command::Keys(options) => keys::run(&options),
+        Command::Schema(options) => schema_command::run(options),
+        Command::Config { kind } => Ok(out::line(example(kind).trim_end())?),
     }
 }
 

@@ -34,13 +34,13 @@ enum RegionVerb {
     /// Simulate a crash of a region in the local mesh: stop its nodes and store replica
     /// immediately, even during a write
     #[command(after_help = "Example:\n  hearth region kill eu-west")]
-    Kill(Named),
+    Kill(RegionName),
     /// Restart a killed or drained region and let it catch up
     #[command(after_help = "Example:\n  hearth region restore eu-west")]
-    Restore(Named),
+    Restore(RegionName),
     /// Move a region's shards and sessions to other regions without client errors
     #[command(after_help = "Example:\n  hearth region drain eu-west")]
-    Drain(Named),
+    Drain(RegionName),
     /// Fail over a region's single-region conversations (durability `region`). If the region is
     /// down, print the possible data loss first. With --admin, use any core in the zone
     #[command(
@@ -79,7 +79,7 @@ struct Failback {
 }
 
 #[derive(Args, Debug)]
-struct Named {
+struct RegionName {
     /// Region name
     name: String,
     #[command(flatten)]
@@ -133,14 +133,14 @@ pub(crate) struct LinkOptions {
 enum LinkVerb {
     /// Drop all direct traffic between two regions
     #[command(after_help = "Example:\n  hearth link cut eu-west us-east")]
-    Cut(Ends),
+    Cut(LinkEnds),
     /// Restore direct traffic between two regions
     #[command(after_help = "Example:\n  hearth link heal eu-west us-east")]
-    Heal(Ends),
+    Heal(LinkEnds),
 }
 
 #[derive(Args, Debug)]
-struct Ends {
+struct LinkEnds {
     /// First region
     a: String,
     /// Second region
@@ -214,7 +214,7 @@ fn control(dir: &Path) -> anyhow::Result<Control> {
     Control::open(dir)
 }
 
-async fn change(named: &Named, verb: &str, done: &str) -> anyhow::Result<()> {
+async fn change(named: &RegionName, verb: &str, done: &str) -> anyhow::Result<()> {
     let began = Instant::now();
     let region = control(&named.common.data.path()?)?.change_region(&named.name, verb).await?;
     if named.common.json {
@@ -345,7 +345,7 @@ fn table(regions: &[RegionStatus]) -> Vec<String> {
 
 #[cfg(test)]
 mod tests {
-    use control_api::{CopyStatus, NodeStatus, RegionState, ShardStatus};
+    use control_api::{NodeStatus, RegionState, ReplicaStatus, ShardStatus};
 
     use super::*;
 
@@ -372,7 +372,7 @@ mod tests {
             store: None,
             cut_from: vec!["ap-south".into()],
         };
-        let full = CopyStatus {
+        let full = ReplicaStatus {
             state: "full".into(),
             free_bytes: Some(1),
             reserve_bytes: 2,

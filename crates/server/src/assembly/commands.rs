@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use topology::World;
 use wire::{ConversationId, RegionId, TenantId, UserId};
 
-use super::{Node, Part};
+use super::{Component, Node};
 
 /// How long a command waits for a conversation to move. The move continues after the timeout.
 const MOVE_WAIT: Duration = Duration::from_secs(60);
@@ -70,7 +70,9 @@ impl Node {
         tenant: &TenantId,
         user: Option<&UserId>,
     ) -> anyhow::Result<EndedSessions> {
-        let Part::Edge(edge) = &self.part else { bail!("{} is no edge; ask every edge", self.id) };
+        let Component::Edge(edge) = &self.component else {
+            bail!("{} is no edge; ask every edge", self.id)
+        };
         let sessions = edge.end_sessions(tenant, user);
         tracing::info!(%tenant, user = ?user, sessions, "an operator has ended sessions");
         Ok(EndedSessions { sessions })
@@ -99,7 +101,9 @@ impl Node {
     }
 
     fn core(&self) -> anyhow::Result<&Core> {
-        let Part::Core(core) = &self.part else { bail!("{} is no core; ask a core", self.id) };
+        let Component::Core(core) = &self.component else {
+            bail!("{} is no core; ask a core", self.id)
+        };
         Ok(core)
     }
 }

@@ -22,7 +22,7 @@ impl LocalWorld {
     pub(super) fn console(self: &Arc<Self>, secret: String, tasks: Tasks) -> Arc<Console> {
         Console::new(ConsoleOptions {
             name: "hearth up".to_owned(),
-            world: Arc::clone(&self.material.world),
+            world: Arc::clone(&self.resources.world),
             deployment: self.clone(),
             recorder: None,
             secret: Some(secret),
@@ -32,7 +32,7 @@ impl LocalWorld {
     }
 
     fn region_at(&self, id: RegionId) -> anyhow::Result<Arc<Region>> {
-        self.region(&self.material.world.region_name(id))
+        self.region(&self.resources.world.region_name(id))
     }
 
     async fn preview(&self, command: &AdminCommand) -> anyhow::Result<Option<Value>> {
@@ -42,12 +42,12 @@ impl LocalWorld {
             bail!(WHOLE_REGIONS);
         }
         let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
-        let (core, world) = (self.core_beside(*region)?, &self.material.world);
+        let (core, world) = (self.core_in_peer_region(*region)?, &self.resources.world);
         Ok(Some(core.preview_failover(world, *region).await?))
     }
 
     async fn run_command(&self, command: &AdminCommand) -> anyhow::Result<Value> {
-        let world = &self.material.world;
+        let world = &self.resources.world;
         match command {
             AdminCommand::Kill(Target::Region(id)) => self.region_at(*id)?.kill().await?,
             AdminCommand::Kill(Target::Node(id)) => self.region_of(id)?.kill_node(id).await?,
@@ -63,10 +63,10 @@ impl LocalWorld {
             AdminCommand::Drain(Target::Node(_)) | AdminCommand::Undrain(Target::Node(_)) => {
                 bail!(WHOLE_REGIONS)
             }
-            AdminCommand::Cut(a, b) => self.material.conditions.cut(a.0, b.0),
-            AdminCommand::Heal(a, b) => self.material.conditions.heal(a.0, b.0),
+            AdminCommand::Cut(a, b) => self.resources.conditions.cut(a.0, b.0),
+            AdminCommand::Heal(a, b) => self.resources.conditions.heal(a.0, b.0),
             AdminCommand::Failover { region, .. } | AdminCommand::Failback(region) => {
-                return self.core_beside(*region)?.execute(world, command).await;
+                return self.core_in_peer_region(*region)?.execute(world, command).await;
             }
             AdminCommand::EndSessions { tenant, user } => {
                 let mut ended = EndedSessions::default();
@@ -76,7 +76,7 @@ impl LocalWorld {
                 return Ok(json!(ended));
             }
             AdminCommand::Move { to, .. } => {
-                return self.a_core(|region| region.id == *to)?.execute(world, command).await;
+                return self.running_core(|region| region.id == *to)?.execute(world, command).await;
             }
         }
         Ok(json!({}))
@@ -86,7 +86,7 @@ impl LocalWorld {
 #[async_trait]
 impl Deployment for LocalWorld {
     fn nodes(&self) -> Vec<NodeId> {
-        self.material.world.nodes()
+        self.resources.world.nodes()
     }
 
     async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, Silence> {
@@ -94,7 +94,7 @@ impl Deployment for LocalWorld {
     }
 
     fn is_cut(&self, a: RegionId, b: RegionId) -> bool {
-        self.material.conditions.link(a.0, b.0).cut
+        self.resources.conditions.link(a.0, b.0).cut
     }
 
     fn can(&self) -> &'static [&'static str] {

@@ -25,7 +25,7 @@ pub(super) fn router(mesh: Arc<LocalWorld>, token: String) -> Router {
     let token: Arc<str> = format!("Bearer {token}").into();
     let commands = CommandRoutes {
         handler: Arc::new(Detached(Arc::clone(&mesh))),
-        world: Arc::clone(&mesh.material.world),
+        world: Arc::clone(&mesh.resources.world),
         unknown_region: StatusCode::NOT_FOUND,
     };
     Router::new()

@@ -84,7 +84,7 @@ impl Data {
             .map_or_else(|| kept_path.display().to_string(), |path| path.display().to_string());
         let world = World::parse(&text).map_err(|errors| anyhow::anyhow!("{name}: {errors}"))?;
         if let Some(kept) = kept.as_deref().and_then(|text| World::parse(text).ok()) {
-            same_places(&kept, &world).map_err(|why| {
+            check_same_ids(&kept, &world).map_err(|why| {
                 anyhow::anyhow!("{name} does not fit what {} holds: {why}", self.dir.display())
             })?;
         }
@@ -106,7 +106,7 @@ impl Data {
             .ok()
             .and_then(|text| serde_json::from_slice(&text).ok())
             .unwrap_or_default();
-        let mut claims = Claims::default();
+        let mut claims = PortReservations::default();
         let mut ports = Ports { control: claims.tcp(last.control).await?, ..Ports::default() };
         for region in &world.regions {
             let admin =
@@ -140,7 +140,7 @@ fn private_folder(dir: &Path) -> std::io::Result<()> {
 
 /// What rests in a folder rests by number: a world that gives a number another meaning would move
 /// people's data.
-fn same_places(kept: &World, new: &World) -> Result<(), String> {
+fn check_same_ids(kept: &World, new: &World) -> Result<(), String> {
     for old in &kept.regions {
         match new.region(old.id) {
             Some(now) if now.name == old.name => {}
@@ -200,12 +200,12 @@ fn loopback(port: u16) -> SocketAddr {
 
 /// Ports found free, held until all are found so that none is found twice.
 #[derive(Default)]
-struct Claims {
+struct PortReservations {
     tcp: Vec<net::Listener>,
     udp: Vec<net::Udp>,
 }
 
-impl Claims {
+impl PortReservations {
     async fn tcp(&mut self, wanted: u16) -> anyhow::Result<u16> {
         let socket = match OsNet.listen(loopback(wanted)).await {
             Ok(socket) => socket,

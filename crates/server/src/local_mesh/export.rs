@@ -28,16 +28,16 @@ pub(crate) struct ExportRequest {
 /// A batch a line, as the first living region of the zone reads them. The body ends when that
 /// region does, and the export asks again.
 pub(super) async fn lines(mesh: &LocalWorld, asked: ExportRequest) -> anyhow::Result<Body> {
-    let material = &mesh.material;
-    let zone = material.services.exportable(&material.world, &asked.zone, &asked.hosts)?;
+    let resources = &mesh.resources;
+    let zone = resources.services.exportable(&resources.world, &asked.zone, &asked.hosts)?;
     let Some(from) = asked.from else { return Ok(Body::empty()) };
     let mut inside = mesh.regions.iter().filter(|region| zone.regions.contains(&region.id));
-    let region = inside.find(|region| region.a_core().is_some());
+    let region = inside.find(|region| region.running_core().is_some());
     let region = Arc::clone(region.context("no region of the zone is up")?);
-    let (world, store) = (Arc::clone(&material.world), material.store.store(region.id));
+    let (world, store) = (Arc::clone(&resources.world), resources.store.store(region.id));
     let log = ZoneLog { world, zone: zone.id, store, tasks: Tasks::new("export") };
     let lost = async move {
-        while region.a_core().is_some() {
+        while region.running_core().is_some() {
             tokio::time::sleep(REGION_POLL_INTERVAL).await;
         }
     };

@@ -13,9 +13,9 @@ use tasks::clock;
 use tokio::runtime::{Builder, Runtime};
 use wire::{NodeId, NodeRole};
 
-use super::copy;
-use super::material::Material;
-use crate::assembly::{CorePlan, EdgePlan, Node, Part, PartPlan, Plan};
+use super::replica;
+use super::resources::Resources;
+use crate::assembly::{Component, ComponentPlan, CorePlan, EdgePlan, Node, Plan};
 use crate::observation;
 
 /// A killed node's sockets are closed within this; longer, and a restart takes other ports.
@@ -30,7 +30,7 @@ pub(super) struct RunningNode {
     pub(super) node: Node,
     pub(super) recorder: Arc<Recorder>,
     runtime: Option<Runtime>,
-    material: Arc<Material>,
+    resources: Arc<Resources>,
 }
 
 impl RunningNode {
@@ -38,10 +38,10 @@ impl RunningNode {
     ///
     /// # Errors
     /// When a socket cannot be bound or a certificate is refused.
-    pub(super) fn start(material: &Arc<Material>, id: NodeId) -> anyhow::Result<Self> {
-        let nodes = material.world.nodes().len();
+    pub(super) fn start(resources: &Arc<Resources>, id: NodeId) -> anyhow::Result<Self> {
+        let nodes = resources.world.nodes().len();
         let cores = thread::available_parallelism().map_or(1, usize::from);
-        let (world, meters) = (Arc::clone(&material.world), Arc::<Meters>::default());
+        let (world, meters) = (Arc::clone(&resources.world), Arc::<Meters>::default());
         let recorder = Arc::new(Recorder::new(id.clone(), world, meters.clone(), clock::unix_ms()));
         let runtime = Builder::new_multi_thread()
             .on_thread_start(move || meters.attach_thread())
@@ -50,14 +50,14 @@ impl RunningNode {
             .enable_all()
             .build()
             .context("a runtime")?;
-        let plan = plan(material, &id)?;
+        let plan = plan(resources, &id)?;
         let node = runtime.block_on(Node::start(plan)).with_context(|| format!("node {id}"))?;
-        runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(material)));
+        runtime.spawn(record(node.clone(), Arc::clone(&recorder), Arc::clone(resources)));
         if id.role == NodeRole::Edge {
-            let url = material.edge_url(&id);
-            material.open_edges.lock().unwrap_or_else(PoisonError::into_inner).insert(id, url);
+            let url = resources.edge_url(&id);
+            resources.open_edges.lock().unwrap_or_else(PoisonError::into_inner).insert(id, url);
         }
-        Ok(Self { node, recorder, runtime: Some(runtime), material: Arc::clone(material) })
+        Ok(Self { node, recorder, runtime: Some(runtime), resources: Arc::clone(resources) })
     }
 
     /// Drops its tasks and sockets where they stand, as the death of its process would. Blocks as
@@ -88,7 +88,7 @@ impl RunningNode {
 
     /// No client is sent to it from now on.
     pub(super) fn forget(&self) {
-        self.material
+        self.resources
             .open_edges
             .lock()
             .unwrap_or_else(PoisonError::into_inner)
@@ -97,9 +97,9 @@ impl RunningNode {
 }
 
 /// Ends with the node's runtime.
-async fn record(node: Node, recorder: Arc<Recorder>, material: Arc<Material>) {
+async fn record(node: Node, recorder: Arc<Recorder>, resources: Arc<Resources>) {
     let health = || {
-        let copy = copy::status(&material.store, node.id.region);
+        let copy = replica::status(&resources.store, node.id.region);
         let of_store =
             copy.and_then(|copy| copy.trouble).filter(|_| node.id.role == NodeRole::Core);
         let (state, mut troubles) = (state(&node), node.troubles());
@@ -111,10 +111,10 @@ async fn record(node: Node, recorder: Arc<Recorder>, material: Arc<Material>) {
 
 /// What a node of the local mesh does for others.
 pub(super) fn state(node: &Node) -> State {
-    let (is_draining, is_through) = match &node.part {
-        Part::Core(core) => (core.status().draining, core.is_drained()),
-        Part::Edge(edge) => (edge.status().draining, node.sessions() == Some(0)),
-        Part::Worker(worker) => (worker.is_draining(), worker.running().is_empty()),
+    let (is_draining, is_through) = match &node.component {
+        Component::Core(core) => (core.status().draining, core.is_drained()),
+        Component::Edge(edge) => (edge.status().draining, node.sessions() == Some(0)),
+        Component::Worker(worker) => (worker.is_draining(), worker.running().is_empty()),
     };
     match (is_draining, is_through) {
         (false, _) => State::Serving,
@@ -123,41 +123,41 @@ pub(super) fn state(node: &Node) -> State {
     }
 }
 
-fn plan(material: &Arc<Material>, id: &NodeId) -> anyhow::Result<Plan> {
-    let net = material.net(id.region);
+fn plan(resources: &Arc<Resources>, id: &NodeId) -> anyhow::Result<Plan> {
+    let net = resources.net(id.region);
     let mut mesh =
-        MeshOptions::new(id.clone(), material.identity(id), material.ports.mesh(id), net);
-    mesh.admission.named = Some(material.world.nodes().into_iter().collect());
-    mesh.world = material.world.claim();
-    let others = material.world.nodes().into_iter().filter(|other| other != id);
-    mesh.peers = others.map(|other| (other.clone(), material.ports.mesh(&other))).collect();
-    let part = match id.role {
-        NodeRole::Core => PartPlan::Core(CorePlan {
-            store: material.store.store(id.region),
-            limits: material.limits.core.clone(),
-            services: material.services(id),
+        MeshOptions::new(id.clone(), resources.identity(id), resources.ports.mesh(id), net);
+    mesh.admission.named = Some(resources.world.nodes().into_iter().collect());
+    mesh.world = resources.world.claim();
+    let others = resources.world.nodes().into_iter().filter(|other| other != id);
+    mesh.peers = others.map(|other| (other.clone(), resources.ports.mesh(&other))).collect();
+    let component = match id.role {
+        NodeRole::Core => ComponentPlan::Core(CorePlan {
+            store: resources.store.store(id.region),
+            limits: resources.limits.core.clone(),
+            services: resources.services(id),
         }),
         NodeRole::Worker => anyhow::bail!("the cores of a local mesh run its services"),
         NodeRole::Edge => {
-            let lookup = Arc::clone(material);
+            let lookup = Arc::clone(resources);
             let options = edge::EdgeOptions {
-                tls: material.certificates.as_ref().map(|certificates| certificates.tls.clone()),
+                tls: resources.certificates.as_ref().map(|certificates| certificates.tls.clone()),
                 proxies: edge::Proxies::default(),
-                public_url: material.edge_url(id),
-                regional: material.regional(id.region)?,
-                limits: material.limits.edge.clone(),
-                verifier: Arc::clone(&material.verifier),
+                public_url: resources.edge_url(id),
+                regional: resources.regional(id.region)?,
+                limits: resources.limits.edge.clone(),
+                verifier: Arc::clone(&resources.verifier),
                 origins: Arc::new(|_| true),
                 fetch: Some(crate::assembly::fetch),
                 web: crate::pages::chat(),
-                dev_login: Some(material.dev.clone()),
+                dev_login: Some(resources.dev.clone()),
             };
-            PartPlan::Edge(EdgePlan {
-                bind: material.ports.edge(id),
+            ComponentPlan::Edge(EdgePlan {
+                bind: resources.ports.edge(id),
                 edges: Box::new(move |_| Arc::new(move || lookup.edges_open())),
                 options,
             })
         }
     };
-    Ok(Plan { world: Arc::clone(&material.world), mesh, part })
+    Ok(Plan { world: Arc::clone(&resources.world), mesh, component })
 }

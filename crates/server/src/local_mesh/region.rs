@@ -11,9 +11,9 @@ use control_api::{NodeStatus, RegionState, RegionStatus};
 use serde_json::{Value, json};
 use wire::{NodeId, NodeRole, RegionId};
 
-use super::copy;
-use super::material::Material;
 use super::node::{RunningNode, state};
+use super::replica;
+use super::resources::Resources;
 use crate::assembly::Node;
 use crate::observation;
 use crate::status::Status;
@@ -27,24 +27,24 @@ const DRAIN_WAIT: Duration = Duration::from_secs(30);
 pub(super) struct Region {
     pub(super) id: RegionId,
     pub(super) about: LocalRegion,
-    material: Arc<Material>,
+    resources: Arc<Resources>,
     /// One change at a time; reading the status waits for none.
     changing: tokio::sync::Mutex<()>,
-    now: Mutex<Now>,
+    now: Mutex<Inner>,
 }
 
-struct Now {
+struct Inner {
     state: RegionState,
     nodes: Vec<RunningNode>,
 }
 
 impl Region {
-    pub(super) fn new(material: &Arc<Material>, id: RegionId, about: LocalRegion) -> Self {
-        let now = Mutex::new(Now { state: RegionState::Killed, nodes: Vec::new() });
+    pub(super) fn new(resources: &Arc<Resources>, id: RegionId, about: LocalRegion) -> Self {
+        let now = Mutex::new(Inner { state: RegionState::Killed, nodes: Vec::new() });
         Self {
             id,
             about,
-            material: Arc::clone(material),
+            resources: Arc::clone(resources),
             changing: tokio::sync::Mutex::default(),
             now,
         }
@@ -55,9 +55,9 @@ impl Region {
     /// # Errors
     /// When one does not start; those that did run on.
     pub(super) fn start(&self) -> anyhow::Result<()> {
-        let region = self.material.world.region(self.id).context("a region of the world")?;
+        let region = self.resources.world.region(self.id).context("a region of the world")?;
         for node in region.nodes() {
-            let node = RunningNode::start(&self.material, node)?;
+            let node = RunningNode::start(&self.resources, node)?;
             self.now().nodes.push(node);
         }
         self.now().state = RegionState::Up;
@@ -78,7 +78,7 @@ impl Region {
             now.state = RegionState::Killed;
             std::mem::take(&mut now.nodes)
         };
-        self.material.store.kill(self.id);
+        self.resources.store.kill(self.id);
         blocking(move || {
             each_at_once(nodes, RunningNode::kill);
             Ok(())
@@ -98,7 +98,7 @@ impl Region {
                 bail!("region {} is {state}; nothing to restore", self.about.name)
             }
             RegionState::Killed => {
-                self.material.store.restore(self.id).await.context("the replica")?;
+                self.resources.store.restore(self.id).await.context("the replica")?;
             }
             RegionState::Drained => self.stop().await?,
         }
@@ -221,14 +221,14 @@ impl Region {
                 bail!("node {id} runs already");
             }
         }
-        let (material, id) = (Arc::clone(&self.material), id.clone());
-        let node = blocking(move || RunningNode::start(&material, id)).await?;
+        let (resources, id) = (Arc::clone(&self.resources), id.clone());
+        let node = blocking(move || RunningNode::start(&resources, id)).await?;
         self.now().nodes.push(node);
         Ok(())
     }
 
     /// One of its cores that runs and gives nothing away.
-    pub(super) fn a_core(&self) -> Option<Node> {
+    pub(super) fn running_core(&self) -> Option<Node> {
         let now = self.now();
         let mut nodes = now.nodes.iter().map(|running| &running.node);
         nodes
@@ -254,7 +254,7 @@ impl Region {
     /// `/status` of its admin listener: that of one node, a running core if there is one, and
     /// beside it the fields of the region.
     pub(super) fn admin_status(&self) -> Value {
-        let (world, region) = (&self.material.world, self.status());
+        let (world, region) = (&self.resources.world, self.status());
         let running: Vec<_> = self.now().nodes.iter().map(|running| running.node.clone()).collect();
         let find = |id: &NodeId| running.iter().find(|node| node.id == *id);
         let own = world.nodes().into_iter().filter(|id| id.region == self.id);
@@ -282,8 +282,8 @@ impl Region {
 
     pub(super) fn status(&self) -> RegionStatus {
         let now = self.now();
-        let conditions = &self.material.conditions;
-        let others = self.material.world.regions.iter();
+        let conditions = &self.resources.conditions;
+        let others = self.resources.world.regions.iter();
         let cut = others.filter(|other| conditions.link(self.id.0, other.id.0).cut);
         let mut status = RegionStatus {
             name: self.about.name.clone(),
@@ -291,7 +291,7 @@ impl Region {
             zones: self.about.zones.clone(),
             nodes: Vec::new(),
             shards: Vec::new(),
-            store: copy::status(&self.material.store, self.id),
+            store: replica::status(&self.resources.store, self.id),
             cut_from: cut.map(|other| other.name.to_string()).collect(),
         };
         for RunningNode { node, .. } in &now.nodes {
@@ -309,7 +309,7 @@ impl Region {
         if now.state != RegionState::Up {
             reasons.push(format!("the region is {}", now.state));
         }
-        let copy = copy::status(&self.material.store, self.id);
+        let copy = replica::status(&self.resources.store, self.id);
         reasons.extend(copy.and_then(|copy| copy.trouble).map(|why| format!("store: {why}")));
         for RunningNode { node, .. } in &now.nodes {
             reasons.extend(node.troubles().iter().map(|trouble| format!("{}: {trouble}", node.id)));
@@ -317,7 +317,7 @@ impl Region {
         reasons
     }
 
-    fn now(&self) -> MutexGuard<'_, Now> {
+    fn now(&self) -> MutexGuard<'_, Inner> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -12,7 +12,7 @@ use wire::NodeRole;
 use wire::version::Feature;
 
 use super::origins::Origin;
-use super::proxies::{Network, Tell};
+use super::proxies::{Network, ProxyProtocol};
 
 section! {
     /// The node's identity and the files that all nodes share.
@@ -174,7 +174,7 @@ section! {
         proxies: Vec<Network> = default("[]"),
         /// How proxies report the client's address: "proxy-v2" or "x-forwarded-for". With "proxy-v2",
         /// a proxy connection without a PROXY protocol version 2 header is closed.
-        proxies_tell: Tell = default(r#""proxy-v2""#),
+        proxies_tell: ProxyProtocol = default(r#""proxy-v2""#),
         /// When the edge drains, it spreads the disconnection of its sessions over this time. Must be
         /// less than `drain_seconds`.
         spread_seconds: u64 = default("10"),

@@ -18,8 +18,8 @@ impl Process {
     pub(super) fn console(&self, secret: Option<String>) -> Arc<Console> {
         let shared = &self.shared;
         Console::new(ConsoleOptions {
-            name: shared.site.name.clone(),
-            world: Arc::clone(&shared.site.world),
+            name: shared.context.name.clone(),
+            world: Arc::clone(&shared.context.world),
             deployment: Arc::new(self.clone()),
             recorder: Some(Arc::clone(&shared.recorder)),
             secret,
@@ -57,14 +57,14 @@ impl Deployment for Process {
     }
 
     async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, Silence> {
-        if *node == self.shared.site.node {
+        if *node == self.shared.context.node {
             return Ok(self.own_report(cursor));
         }
         reports::ask(&self.shared.node.get().ok_or(Silence::Silent)?.mesh, node, cursor).await
     }
 
     fn can(&self) -> &'static [&'static str] {
-        match self.shared.site.node.role {
+        match self.shared.context.node.role {
             NodeRole::Core => &["drain", "undrain", "failover", "failback", "move"],
             NodeRole::Edge | NodeRole::Worker => &["drain", "undrain"],
         }
@@ -78,7 +78,7 @@ impl Deployment for Process {
     async fn dry_run(&self, command: &AdminCommand) -> Result<Option<Value>, String> {
         let node = self.addressed(command).map_err(|error| format!("{error:#}"))?;
         let AdminCommand::Failover { region, .. } = command else { return Ok(None) };
-        let preview = node.preview_failover(&self.shared.site.world, *region).await;
+        let preview = node.preview_failover(&self.shared.context.world, *region).await;
         preview.map(Some).map_err(|error| format!("{error:#}"))
     }
 }

@@ -53,12 +53,12 @@ impl CommandHandler for Process {
 impl Process {
     /// The node, if the order is for it.
     pub(super) fn addressed(&self, command: &AdminCommand) -> anyhow::Result<&Node> {
-        let site = &self.shared.site;
+        let context = &self.shared.context;
         if let AdminCommand::Drain(target) | AdminCommand::Undrain(target) = command {
             ensure!(
-                *target == Target::Node(site.node.clone()),
+                *target == Target::Node(context.node.clone()),
                 "this is {}, and a node drains only itself: open the console of each node",
-                site.name
+                context.name
             );
         }
         self.node()
@@ -79,7 +79,7 @@ impl Process {
             | AdminCommand::Failback(_)
             | AdminCommand::Move { .. }
             | AdminCommand::EndSessions { .. } => {
-                return node.execute(&self.shared.site.world, command).await;
+                return node.execute(&self.shared.context.world, command).await;
             }
             AdminCommand::Kill(_)
             | AdminCommand::Restore(_)

@@ -32,7 +32,7 @@ impl<'de> Deserialize<'de> for Network {
 /// How proxies tell for whom they speak.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub(crate) enum Tell {
+pub(crate) enum ProxyProtocol {
     ProxyV2,
     XForwardedFor,
 }
@@ -41,8 +41,8 @@ impl EdgeSection {
     pub(super) fn proxies(&self) -> Proxies {
         let networks = self.proxies.iter().map(|network| network.0).collect();
         let header = match self.proxies_tell {
-            Tell::ProxyV2 => ProxyHeader::ProxyV2,
-            Tell::XForwardedFor => ProxyHeader::ForwardedFor,
+            ProxyProtocol::ProxyV2 => ProxyHeader::ProxyV2,
+            ProxyProtocol::XForwardedFor => ProxyHeader::ForwardedFor,
         };
         Proxies { networks, header }
     }

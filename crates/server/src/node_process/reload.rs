@@ -13,8 +13,8 @@ use tokio::runtime::Handle;
 use topology::World;
 
 use super::config::Role;
-use super::{Process, access, tls};
-use crate::assembly::Part;
+use super::{Process, store_credentials, tls};
+use crate::assembly::Component;
 
 impl Process {
     /// All of it; what is wrong with one part keeps no other from being taken.
@@ -39,9 +39,9 @@ impl Process {
     }
 
     fn renew(&self) -> anyhow::Result<Vec<String>> {
-        let site = &self.shared.site;
-        let cert = &site.common.mesh.cert;
-        let identity = site.identity()?;
+        let context = &self.shared.context;
+        let cert = &context.common.mesh.cert;
+        let identity = context.identity()?;
         self.node()?.mesh.renew(identity).with_context(|| format!("[mesh] {}", cert.display()))?;
         self.tell_of_mesh();
         Ok(vec![format!("{}: the next handshakes show this certificate", cert.display())])
@@ -49,8 +49,10 @@ impl Process {
 
     fn renew_edge(&self) -> anyhow::Result<Vec<String>> {
         let Role::Edge(config) = &self.shared.role else { return Ok(Vec::new()) };
-        let Some(tls) = tls::read(&config.edge, &self.shared.site)? else { return Ok(Vec::new()) };
-        if let Part::Edge(edge) = &self.node()?.part {
+        let Some(tls) = tls::read(&config.edge, &self.shared.context)? else {
+            return Ok(Vec::new());
+        };
+        if let Component::Edge(edge) = &self.node()?.component {
             edge.renew(tls);
         }
         let cert = config.edge.tls_cert.as_deref().unwrap_or(Path::new("")).display();
@@ -63,7 +65,7 @@ impl Process {
             return Ok(Vec::new());
         };
         let store = self.shared.store.get().context("the node is still starting")?;
-        let access = access::read(&config.store)?;
+        let access = store_credentials::read(&config.store)?;
         if access.login.is_none() && access.tls.is_none() {
             return Ok(Vec::new());
         }
@@ -72,24 +74,24 @@ impl Process {
     }
 
     fn take_world(&self) -> anyhow::Result<Vec<String>> {
-        let site = &self.shared.site;
-        let file = site.common.who.world.display();
-        let world = site.read_world()?;
-        if without_tenants(&world) != without_tenants(&site.world) {
+        let context = &self.shared.context;
+        let file = context.common.who.world.display();
+        let world = context.read_world()?;
+        if without_tenants(&world) != without_tenants(&context.world) {
             bail!(
                 "{file}: regions, zones and links hold from the start of a node: restart the nodes, one by one"
             );
         }
         let verifier = match &self.shared.trust {
-            Some(trust) => Some(trust.verifier(&world, site)?),
+            Some(trust) => Some(trust.verifier(&world, context)?),
             None => None,
         };
-        site.world.take_tenants(&world).with_context(|| file.to_string())?;
+        context.world.take_tenants(&world).with_context(|| file.to_string())?;
         let node = self.node()?;
         node.mesh.set_world(world.claim());
         self.tell_of_mesh();
         let mut taken = vec![format!("{file}: {} tenants", world.tenants.len())];
-        if let (Part::Edge(edge), Some(verifier)) = (&node.part, verifier) {
+        if let (Component::Edge(edge), Some(verifier)) = (&node.component, verifier) {
             edge.set_tenant_limits(&world);
             edge.set_verifier(Arc::new(verifier));
             let providers = world.tenants.iter().flat_map(|tenant| &tenant.providers).count();
@@ -99,10 +101,10 @@ impl Process {
     }
 
     fn take_addresses(&self) -> anyhow::Result<Vec<String>> {
-        let site = &self.shared.site;
-        let file = site.common.who.nodes.display();
-        let addresses = site.addresses()?;
-        if addresses.of(&site.node) != Some(&site.own) {
+        let context = &self.shared.context;
+        let file = context.common.who.nodes.display();
+        let addresses = context.addresses()?;
+        if addresses.of(&context.node) != Some(&context.own) {
             bail!(
                 "{file}: the entry of this node itself has changed: restart it, and it takes the file"
             );
@@ -110,11 +112,14 @@ impl Process {
         let old = self.shared.addresses.borrow().clone();
         let gone = old.iter().filter(|(node, _)| addresses.of(node).is_none());
         let gone = gone.map(|(node, _)| {
-            format!("{file}: {} is no longer named: its link is closed", site.world.name_of(node))
+            format!(
+                "{file}: {} is no longer named: its link is closed",
+                context.world.name_of(node)
+            )
         });
         let mut taken: Vec<_> = gone.collect();
         taken.insert(0, format!("{file}: where {} nodes are", addresses.iter().count()));
-        let admission = site.admission(&addresses)?;
+        let admission = context.admission(&addresses)?;
         if !admission.revoked.is_empty() {
             taken.push(format!("{} revoked certificates", admission.revoked.len()));
         }

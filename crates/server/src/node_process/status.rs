@@ -6,7 +6,7 @@ use wire::{NodeId, NodeRole};
 
 use super::Process;
 use super::lifecycle::State;
-use crate::assembly::{Node, Part, panic_trouble};
+use crate::assembly::{Component, Node, panic_trouble};
 use crate::status::Status;
 
 /// A certificate that ends sooner is worth a remark.
@@ -24,7 +24,7 @@ impl Process {
             State::Drained => reasons.push(self.drained()),
             State::Ending => reasons.push("the node is ending".to_owned()),
         }
-        if shared.site.node.role != NodeRole::Edge {
+        if shared.context.node.role != NodeRole::Edge {
             reasons.extend(shared.health.troubles());
         }
         let panicked = shared.tasks.panicked();
@@ -33,12 +33,12 @@ impl Process {
         reasons.extend(node.troubles());
         reasons.extend(self.isolation(node));
         let ready = reasons.is_empty();
-        reasons.extend(shared.losses.remarks());
+        reasons.extend(shared.outages.remarks());
         reasons.extend(
             self.peers_missing(node).iter().map(|name| format!("mesh: peer {name} is missing")),
         );
         reasons.extend(node.mesh.other_worlds().iter().map(|id| {
-            let name = shared.site.world.name_of(id);
+            let name = shared.context.world.name_of(id);
             format!("mesh: {name} runs with another world file than this node")
         }));
         reasons.extend(certificate_ends(node));
@@ -63,9 +63,11 @@ impl Process {
         let addresses = self.shared.addresses.borrow();
         let named = addresses.iter().map(|(id, _)| id).filter(core).count();
         let none_up = !living.nodes.keys().any(|id| core(&id));
-        match &node.part {
-            Part::Edge(_) | Part::Worker(_) => none_up.then(|| "mesh: no core is up".to_owned()),
-            Part::Core(_) => {
+        match &node.component {
+            Component::Edge(_) | Component::Worker(_) => {
+                none_up.then(|| "mesh: no core is up".to_owned())
+            }
+            Component::Core(_) => {
                 (named > 0 && none_up).then(|| format!("mesh: none of {named} other cores is up"))
             }
         }
@@ -76,16 +78,16 @@ impl Process {
         let living = membership.borrow();
         let addresses = self.shared.addresses.borrow();
         let missed = addresses.iter().filter(|(id, _)| **id != node.id && !living.is_alive(id));
-        missed.map(|(id, _)| self.shared.site.world.name_of(id)).collect()
+        missed.map(|(id, _)| self.shared.context.world.name_of(id)).collect()
     }
 
     pub(super) fn status(&self) -> serde_json::Value {
         let (shared, node) = (&self.shared, self.shared.node.get());
         let health = (shared.lifecycle.state(), self.readiness());
-        let mut status = Status::of(&shared.site.world, &shared.site.node, node, health);
+        let mut status = Status::of(&shared.context.world, &shared.context.node, node, health);
         status.peers_missing = node.map(|node| self.peers_missing(node)).unwrap_or_default();
         status.store_troubles =
-            (shared.site.node.role != NodeRole::Edge).then(|| shared.health.troubles());
+            (shared.context.node.role != NodeRole::Edge).then(|| shared.health.troubles());
         serde_json::json!(status)
     }
 }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use ::store::scylla::schema::{SchemaError, Wrong};
+use ::store::scylla::schema::{Permanent, SchemaError};
 use ::store::scylla::{OpenError, Scylla, ScyllaOptions};
 use ::store::{Store, StoreError};
 use anyhow::{Context as _, anyhow, bail};
@@ -13,9 +13,9 @@ use tokio_util::sync::CancellationToken;
 use topology::World;
 use wire::{Epoch, RegionId, ShardId};
 
-use super::access;
 use super::config::CoreConfig;
-use super::site::Site;
+use super::context::NodeContext;
+use super::store_credentials;
 
 /// Between two tries to reach a cluster that does not answer.
 const TRY_AGAIN: Duration = Duration::from_secs(1);
@@ -25,11 +25,11 @@ const ASK: Duration = Duration::from_secs(2);
 /// What a core knows of its store.
 #[derive(Default)]
 pub(crate) struct Health {
-    now: Mutex<Now>,
+    now: Mutex<HealthState>,
 }
 
 #[derive(Default)]
-struct Now {
+struct HealthState {
     opened: bool,
     /// What does not work, by what it concerns; empty: everything answers at its quorum.
     failing: BTreeMap<String, String>,
@@ -62,10 +62,10 @@ impl Health {
     }
 
     fn opened(&self) {
-        *self.lock() = Now { opened: true, failing: BTreeMap::new() };
+        *self.lock() = HealthState { opened: true, failing: BTreeMap::new() };
     }
 
-    fn lock(&self) -> MutexGuard<'_, Now> {
+    fn lock(&self) -> MutexGuard<'_, HealthState> {
         self.now.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -105,7 +105,7 @@ pub(crate) fn options(
         log_kept: world.zones.iter().map(|zone| (zone.id, zone.log_kept)).collect(),
         copies: store.copies.get(),
         prefix: store.prefix.as_str().into(),
-        access: access::read(store).with_context(|| file.to_string())?,
+        access: store_credentials::read(store).with_context(|| file.to_string())?,
         in_flight_max: store.in_flight_max.get(),
         waiting_max: store.waiting_max.get(),
         ..ScyllaOptions::new(store.contact_points.clone(), region, datacenters, zones)
@@ -119,10 +119,10 @@ pub(crate) fn options(
 /// When it does not in time, or is not as it must be.
 pub(crate) async fn open(
     config: &CoreConfig,
-    site: &Site,
+    context: &NodeContext,
     health: &Health,
 ) -> anyhow::Result<(Scylla, Arc<dyn Store>)> {
-    let options = options(config, &site.world, site.node.region)?;
+    let options = options(config, &context.world, context.node.region)?;
     let until = Instant::now() + Duration::from_secs(config.store.wait_seconds);
     loop {
         match try_to_open(&options, config).await {
@@ -130,8 +130,8 @@ pub(crate) async fn open(
                 health.opened();
                 return Ok(opened);
             }
-            Err(Refusal::Wrong(error)) => return Err(error),
-            Err(Refusal::Silent(error)) if Instant::now() >= until => {
+            Err(OpenFailure::Permanent(error)) => return Err(error),
+            Err(OpenFailure::Unavailable(error)) if Instant::now() >= until => {
                 let (file, points) =
                     (config.common.file.display(), config.store.contact_points.join(", "));
                 let waited = config.store.wait_seconds;
@@ -139,7 +139,7 @@ pub(crate) async fn open(
                     "{file}: [store] contact_points {points}: nothing that helps within {waited} s; see that the cluster runs"
                 )));
             }
-            Err(Refusal::Silent(error)) => {
+            Err(OpenFailure::Unavailable(error)) => {
                 health.set("connecting", Err(format!("{error:#}")));
                 tokio::time::sleep(TRY_AGAIN).await;
             }
@@ -148,36 +148,36 @@ pub(crate) async fn open(
 }
 
 /// Why it is not open.
-enum Refusal {
+enum OpenFailure {
     /// Trying again does not help.
-    Wrong(anyhow::Error),
+    Permanent(anyhow::Error),
     /// It may come.
-    Silent(anyhow::Error),
+    Unavailable(anyhow::Error),
 }
 
 async fn try_to_open(
     options: &ScyllaOptions,
     config: &CoreConfig,
-) -> Result<(Scylla, Arc<dyn Store>), Refusal> {
+) -> Result<(Scylla, Arc<dyn Store>), OpenFailure> {
     let connection = connect(options, config).await?;
     let file = config.common.file.display();
     if config.store.check {
         let wrong = connection.schema().check().await.map_err(|error| match error {
-            SchemaError::Forbidden { .. } => Refusal::Wrong(error.into()),
+            SchemaError::Forbidden { .. } => OpenFailure::Permanent(error.into()),
             SchemaError::Cluster { .. }
             | SchemaError::OtherFormat { .. }
             | SchemaError::Datacenters(_)
-            | SchemaError::Answer { .. } => Refusal::Silent(error.into()),
+            | SchemaError::Answer { .. } => OpenFailure::Unavailable(error.into()),
         })?;
         if !wrong.is_empty() {
-            return Err(Refusal::Wrong(anyhow!(
+            return Err(OpenFailure::Permanent(anyhow!(
                 "the store is not as it must be: {}",
                 list(&wrong, &file.to_string())
             )));
         }
     }
     let store = connection.store().await.map_err(|error: OpenError| {
-        Refusal::Wrong(
+        OpenFailure::Permanent(
             anyhow::Error::from(error)
                 .context(format!("hearth admin schema apply --config {file}")),
         )
@@ -185,14 +185,14 @@ async fn try_to_open(
     Ok((connection, store))
 }
 
-async fn connect(options: &ScyllaOptions, config: &CoreConfig) -> Result<Scylla, Refusal> {
+async fn connect(options: &ScyllaOptions, config: &CoreConfig) -> Result<Scylla, OpenFailure> {
     use ::store::scylla::ConnectError;
     Scylla::connect(options.clone()).await.map_err(|error| match error {
-        ConnectError::Unreachable(_) => Refusal::Silent(error.into()),
+        ConnectError::Unreachable(_) => OpenFailure::Unavailable(error.into()),
         ConnectError::NoDatacenter { .. }
         | ConnectError::BadName { .. }
         | ConnectError::Access(_)
-        | ConnectError::Refused(_) => Refusal::Wrong(
+        | ConnectError::Refused(_) => OpenFailure::Permanent(
             anyhow::Error::from(error).context(config.common.file.display().to_string()),
         ),
     })
@@ -208,13 +208,15 @@ pub(crate) async fn connect_once(
 ) -> anyhow::Result<Scylla> {
     let points = options.contact_points.join(", ");
     connect(options, config).await.map_err(|refusal| match refusal {
-        Refusal::Wrong(error) => error,
-        Refusal::Silent(error) => error.context(format!("[store] contact_points {points}")),
+        OpenFailure::Permanent(error) => error,
+        OpenFailure::Unavailable(error) => {
+            error.context(format!("[store] contact_points {points}"))
+        }
     })
 }
 
 /// All that is wrong, each with its cure, as one line.
-fn list(wrong: &[Wrong], file: &str) -> String {
+fn list(wrong: &[Permanent], file: &str) -> String {
     // Most of what a new cluster lacks has the same cure.
     let missing = wrong.iter().filter(|wrong| wrong.cure == "apply the schema").count();
     let mut all: Vec<_> = wrong

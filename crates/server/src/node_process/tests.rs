@@ -219,21 +219,21 @@ async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_re
 async fn tenants_come_by_a_reload_and_do_not_move() {
     let folder = Folder::new();
     let process = folder.started().await;
-    let (site, node) = (&process.shared.site, process.node().unwrap());
+    let (context, node) = (&process.shared.context, process.node().unwrap());
     let digest = || process.status()["world"].as_str().unwrap().to_owned();
     let before = digest();
     let new = wire::TenantId::new("new").unwrap();
-    assert_eq!(site.world.tenancy(&new), None);
+    assert_eq!(context.world.tenancy(&new), None);
     let more = |zone: &str| {
         let tenant =
             format!("\n[[tenant]]\nname = \"new\"\nzone = \"{zone}\"\ndurability = \"region\"\n");
         folder.write("world.toml", &format!("{}{tenant}", world("")));
     };
-    let zone = site.world.zones[0].name.clone();
+    let zone = context.world.zones[0].name.clone();
     more(&zone);
     let Reloaded { taken, refused } = process.reload();
     assert!(refused.is_empty() && taken.iter().any(|what| what.contains("tenants")), "{taken:?}");
-    assert_eq!(site.world.tenancy(&new).unwrap().zone, site.world.zones[0].id);
+    assert_eq!(context.world.tenancy(&new).unwrap().zone, context.world.zones[0].id);
     assert_ne!(digest(), before, "others are told that the world is another one");
     assert_eq!(format!("{:016x}", node.mesh.world().digest), digest());
     folder.write(

@@ -7,7 +7,7 @@ use anyhow::{Context as _, bail};
 use edge::Tls;
 
 use super::config::EdgeSection;
-use super::site::Site;
+use super::context::NodeContext;
 use crate::authority;
 
 /// What the files hold now; none when clients come without TLS.
@@ -15,7 +15,7 @@ use crate::authority;
 /// # Errors
 /// When a file cannot be read, is not what it should be, or others may read a secret; or the edge's
 /// url does not say https.
-pub(super) fn read(edge: &EdgeSection, site: &Site) -> anyhow::Result<Option<Tls>> {
+pub(super) fn read(edge: &EdgeSection, context: &NodeContext) -> anyhow::Result<Option<Tls>> {
     let (Some(cert), Some(key)) = (&edge.tls_cert, &edge.tls_key) else { return Ok(None) };
     let (chain, key_pem) = (text(cert, "tls_cert")?, text(key, "tls_key")?);
     authority::refuse_exposed(key)?;
@@ -27,9 +27,9 @@ pub(super) fn read(edge: &EdgeSection, site: &Site) -> anyhow::Result<Option<Tls
         }
         None => None,
     };
-    let url = site.own.url.as_deref().unwrap_or_default();
+    let url = context.own.url.as_deref().unwrap_or_default();
     if !url.starts_with("https://") {
-        let (name, nodes) = (&site.name, site.common.who.nodes.display());
+        let (name, nodes) = (&context.name, context.common.who.nodes.display());
         bail!(
             "[edge] tls_cert: {name} speaks TLS, but its url in {nodes} is {url}: write https://"
         );

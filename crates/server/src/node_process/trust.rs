@@ -6,7 +6,7 @@ use auth::{DevIssuer, KeyError, PublicKey, StreamKey, Verifier};
 use topology::World;
 
 use super::config::AuthSection;
-use super::site::Site;
+use super::context::NodeContext;
 use crate::assembly;
 
 /// Loaded once at the start; the keys of identity providers are read again at every reload.
@@ -21,7 +21,7 @@ impl TrustAnchors {
     /// # Errors
     /// When a key is not there, is none, or others may read it; or the providers' keys cannot be
     /// read.
-    pub(crate) fn load(auth: &AuthSection, site: &Site) -> anyhow::Result<Self> {
+    pub(crate) fn load(auth: &AuthSection, context: &NodeContext) -> anyhow::Result<Self> {
         let stream = StreamKey::load(&auth.keys).map_err(|error| missing(error, &auth.keys, ""))?;
         let dev = if auth.dev_tokens {
             let issuer = DevIssuer::load(&auth.keys)
@@ -31,7 +31,7 @@ impl TrustAnchors {
             None
         };
         let trust = Self { stream, dev };
-        trust.verifier(&site.world, site)?;
+        trust.verifier(&context.world, context)?;
         Ok(trust)
     }
 
@@ -39,8 +39,12 @@ impl TrustAnchors {
     ///
     /// # Errors
     /// When their keys cannot be read.
-    pub(crate) fn verifier(&self, world: &World, site: &Site) -> anyhow::Result<Verifier> {
-        assembly::verifier(world, site.world_dir(), self.dev, self.stream.clone())
+    pub(crate) fn verifier(
+        &self,
+        world: &World,
+        context: &NodeContext,
+    ) -> anyhow::Result<Verifier> {
+        assembly::verifier(world, context.world_dir(), self.dev, self.stream.clone())
     }
 }
 

@@ -56,7 +56,7 @@ async fn a_node_shows_its_peers_marks_the_silent_and_takes_orders_only_for_itsel
     assert_eq!(mesh["shards"][0]["stage"], "unowned");
     assert_eq!(mesh["can"], serde_json::json!([]), "it has no secret");
 
-    let drain = AdminCommand::Drain(Target::Node(second.shared.site.node.clone()));
+    let drain = AdminCommand::Drain(Target::Node(second.shared.context.node.clone()));
     assert!(first.execute(&drain).await.unwrap_err().contains("drains only itself"));
     second.execute(&drain).await.unwrap();
     shows_second(&admin, "drained").await;

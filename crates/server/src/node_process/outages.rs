@@ -28,9 +28,9 @@ const START_GRACE: Duration = Duration::from_secs(30);
 
 /// What is lost now, as remarks.
 #[derive(Default)]
-pub(super) struct Losses(Mutex<BTreeSet<String>>);
+pub(super) struct Outages(Mutex<BTreeSet<String>>);
 
-impl Losses {
+impl Outages {
     pub(super) fn remarks(&self) -> Vec<String> {
         self.lock().iter().cloned().collect()
     }
@@ -41,7 +41,7 @@ impl Losses {
 }
 
 /// One thing that can be lost.
-struct Sight {
+struct Monitored {
     gauge: Gauge,
     remark: String,
     is_lost: bool,
@@ -56,13 +56,13 @@ enum Change {
     Back,
 }
 
-impl Sight {
+impl Monitored {
     fn new(gauge: Gauge, remark: String, now: Instant) -> Self {
         gauge.set(1.0);
         Self { gauge, remark, is_lost: false, seen_at: now, timeout: START_GRACE }
     }
 
-    fn look(&mut self, is_there: bool, losses: &Losses, now: Instant) -> Option<Change> {
+    fn look(&mut self, is_there: bool, outages: &Outages, now: Instant) -> Option<Change> {
         if is_there {
             (self.seen_at, self.timeout) = (now, LOST_AFTER);
         }
@@ -73,10 +73,10 @@ impl Sight {
         self.is_lost = is_lost;
         self.gauge.set(if is_lost { 0.0 } else { 1.0 });
         if is_lost {
-            losses.lock().insert(self.remark.clone());
+            outages.lock().insert(self.remark.clone());
             Some(Change::Lost)
         } else {
-            losses.lock().remove(&self.remark);
+            outages.lock().remove(&self.remark);
             Some(Change::Back)
         }
     }
@@ -87,10 +87,10 @@ pub(super) async fn watch_regions(
     node: Node,
     world: Arc<World>,
     addresses: watch::Receiver<Arc<Addresses>>,
-    losses: Arc<Losses>,
+    outages: Arc<Outages>,
     stop: CancellationToken,
 ) {
-    let mut regions: BTreeMap<RegionId, Sight> = BTreeMap::new();
+    let mut regions: BTreeMap<RegionId, Monitored> = BTreeMap::new();
     let membership = node.mesh.membership();
     let look = |now| {
         let named: BTreeSet<_> = addresses.borrow().iter().map(|(id, _)| id.region).collect();
@@ -99,9 +99,9 @@ pub(super) async fn watch_regions(
             let name = world.region_name(id);
             let sight = regions.entry(id).or_insert_with(|| {
                 let gauge = metrics::gauge!("hearth_region_reachable", "region" => name.clone());
-                Sight::new(gauge, format!("mesh: region {name} is lost"), now)
+                Monitored::new(gauge, format!("mesh: region {name} is lost"), now)
             });
-            match sight.look(id == node.id.region || living.contains(&id), &losses, now) {
+            match sight.look(id == node.id.region || living.contains(&id), &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     region = name,
                     "region lost: none of its nodes answers. Its multi-region conversations go on in the next region, its single-region ones wait for it or for `hearth region failover`"
@@ -120,21 +120,21 @@ pub(super) async fn watch_store(
     store: Scylla,
     world: Arc<World>,
     named: Vec<String>,
-    losses: Arc<Losses>,
+    outages: Arc<Outages>,
     stop: CancellationToken,
 ) {
-    let mut datacenters: BTreeMap<String, Sight> = BTreeMap::new();
-    let mut redundancy: BTreeMap<(ZoneId, Durability), Sight> = BTreeMap::new();
+    let mut datacenters: BTreeMap<String, Monitored> = BTreeMap::new();
+    let mut redundancy: BTreeMap<(ZoneId, Durability), Monitored> = BTreeMap::new();
     let look = |now| {
         let there = store.datacenters();
         for name in &named {
             let sight = datacenters.entry(name.clone()).or_insert_with(|| {
                 let gauge =
                     metrics::gauge!("hearth_store_datacenter_reachable", "datacenter" => name.clone());
-                Sight::new(gauge, format!("store: datacenter {name} is lost"), now)
+                Monitored::new(gauge, format!("store: datacenter {name} is lost"), now)
             });
             let answers = there.get(name).is_some_and(|servers| servers.up > 0);
-            match sight.look(answers, &losses, now) {
+            match sight.look(answers, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     datacenter = name,
                     "datacenter of the store lost: none of its servers answers. Single-region conversations of its region wait; all others go on while a quorum answers"
@@ -151,13 +151,13 @@ pub(super) async fn watch_store(
                 let gauge = metrics::gauge!(
                     "hearth_store_redundant", "zone" => name.clone(), "durability" => durability.to_string()
                 );
-                Sight::new(
+                Monitored::new(
                     gauge,
                     format!("store: the next failure stops {durability} conversations of zone {name}"),
                     now,
                 )
             });
-            match sight.look(is_kept, &losses, now) {
+            match sight.look(is_kept, &outages, now) {
                 Some(Change::Lost) => tracing::warn!(
                     zone = name,
                     %durability,
@@ -190,20 +190,20 @@ mod tests {
 
     #[test]
     fn a_blink_is_no_loss_and_each_loss_is_told_once_at_both_ends() {
-        let (losses, mut now) = (Losses::default(), Instant::now());
-        let mut sight = Sight::new(Gauge::noop(), "it is lost".to_owned(), now);
+        let (outages, mut now) = (Outages::default(), Instant::now());
+        let mut sight = Monitored::new(Gauge::noop(), "it is lost".to_owned(), now);
         let mut look = |is_there, seconds| {
             now += Duration::from_secs(seconds);
-            sight.look(is_there, &losses, now)
+            sight.look(is_there, &outages, now)
         };
         assert_eq!(look(false, 29), None, "it may still be starting");
         assert_eq!(look(true, 0), None);
         assert_eq!(look(false, 2), None);
         assert_eq!(look(true, 0), None);
         assert_eq!(look(false, 3), Some(Change::Lost));
-        assert_eq!(losses.remarks(), ["it is lost"]);
+        assert_eq!(outages.remarks(), ["it is lost"]);
         assert_eq!(look(false, 9), None);
         assert_eq!(look(true, 1), Some(Change::Back));
-        assert_eq!(losses.remarks(), Vec::<String>::new());
+        assert_eq!(outages.remarks(), Vec::<String>::new());
     }
 }

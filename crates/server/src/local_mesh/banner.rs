@@ -29,7 +29,7 @@ fn pages(local: &LocalMesh) -> io::Result<()> {
 }
 
 fn what_runs(mesh: &LocalWorld, local: &LocalMesh, dir: &Path, wan: bool) -> io::Result<()> {
-    let world = &mesh.material.world;
+    let world = &mesh.resources.world;
     let weather =
         if wan { "with the delays of the world" } else { "without delays (--wan adds them)" };
     out::line(format_args!("\n  World {}, {weather}. Data in {}.\n", world.name, dir.display()))?;

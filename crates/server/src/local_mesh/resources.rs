@@ -23,7 +23,7 @@ use crate::services::Services;
 use crate::{assembly, authority};
 
 /// Everything that outlives a single node.
-pub(super) struct Material {
+pub(super) struct Resources {
     pub(super) world: Arc<World>,
     pub(super) ports: Ports,
     pub(super) verifier: Arc<Verifier>,
@@ -49,7 +49,7 @@ pub(super) struct Material {
 }
 
 /// How the mesh was asked for.
-pub(super) struct How<'a> {
+pub(super) struct ResourceOptions<'a> {
     /// Where the key files that the world names are.
     pub(super) world_dir: &'a Path,
     /// Whether distance takes time.
@@ -64,7 +64,7 @@ pub(super) struct How<'a> {
     pub(super) redis: &'a [(String, String)],
 }
 
-impl Material {
+impl Resources {
     /// Opens the store and makes or loads the keys.
     ///
     /// # Errors
@@ -73,14 +73,18 @@ impl Material {
         data: &Data,
         world: World,
         ports: Ports,
-        how: &How<'_>,
+        settings: &ResourceOptions<'_>,
     ) -> anyhow::Result<(Self, OpenReport)> {
         let keys_dir = LocalMesh::keys(data.dir());
         let keys = Keys::load_or_create(&keys_dir).context("the development keys")?;
-        let verifier =
-            assembly::verifier(&world, how.world_dir, Some(keys.dev.public_key()), keys.stream)?;
+        let verifier = assembly::verifier(
+            &world,
+            settings.world_dir,
+            Some(keys.dev.public_key()),
+            keys.stream,
+        )?;
         let ca = authority::load_or_create(&keys_dir)?;
-        let certificates = how.tls.then(|| certificates::gather(&keys_dir)).transpose()?;
+        let certificates = settings.tls.then(|| certificates::gather(&keys_dir)).transpose()?;
         let mut identities = BTreeMap::new();
         for node in world.nodes() {
             let identity = ca.issue(&node).with_context(|| format!("a certificate for {node}"))?;
@@ -88,19 +92,19 @@ impl Material {
         }
         let world = Arc::new(world);
         let conditions = Conditions::new(0);
-        if how.wan {
+        if settings.wan {
             every_pair(&world, |a, b, delay, loss| {
                 conditions.set_delay(a.0, b.0, delay);
                 conditions.set_loss(a.0, b.0, loss);
             });
         }
-        let (store, found) = open_store(data, &world, how)?;
+        let (store, found) = open_store(data, &world, settings)?;
         let open_edges = Mutex::default();
         let regional = world.regions.iter().map(|region| (region.id, Regional::in_process()));
         let regional = regional.collect();
-        let redis = servers(&world, how.redis)?;
-        let (verifier, wan, limits) = (Arc::new(verifier), how.wan, how.limits.clone());
-        let material = Self {
+        let redis = servers(&world, settings.redis)?;
+        let (verifier, wan, limits) = (Arc::new(verifier), settings.wan, settings.limits.clone());
+        let resources = Self {
             world,
             ports,
             verifier,
@@ -114,10 +118,10 @@ impl Material {
             redis,
             wan,
             limits,
-            services: how.services.clone(),
+            services: settings.services.clone(),
             data_dir: std::path::absolute(data.dir())?,
         };
-        Ok((material, found))
+        Ok((resources, found))
     }
 
     /// The services of a core. Their files rest in the folder of its region.
@@ -192,20 +196,20 @@ fn every_pair(world: &World, mut each: impl FnMut(RegionId, RegionId, Duration, 
 fn open_store(
     data: &Data,
     world: &Arc<World>,
-    how: &How<'_>,
+    settings: &ResourceOptions<'_>,
 ) -> anyhow::Result<(Arc<Embedded>, OpenReport)> {
     let between = Arc::clone(world);
     let regions = world.regions.iter().map(|region| (region.id, region.name.clone())).collect();
     let zones = world.zones.iter().map(|zone| (zone.id, zone.regions.clone())).collect();
     let mut options = EmbeddedOptions::new(data.dir(), regions, zones);
-    options.reserve = how.limits.reserve;
-    for name in how.accept_loss {
+    options.reserve = settings.limits.reserve;
+    for name in settings.accept_loss {
         let region = world
             .region_by_name(name)
             .with_context(|| format!("--accept-loss: no region {name:?}"))?;
         options.accept_loss.push(region.id);
     }
-    if how.wan {
+    if settings.wan {
         options.delay = Some(Arc::new(move |a, b| between.delay(a, b)));
     }
     Ok(Embedded::open(options)?)

@@ -17,7 +17,7 @@ use super::config::{Common, MeshSection};
 use crate::authority;
 
 /// Read once; what may change later is read again by [`super::reload`].
-pub(crate) struct Site {
+pub(crate) struct NodeContext {
     pub(crate) common: Common,
     /// As it was at the start; it holds until the end.
     pub(crate) world: Arc<World>,
@@ -30,7 +30,7 @@ pub(crate) struct Site {
     pub(crate) own: Address,
 }
 
-impl Site {
+impl NodeContext {
     /// Reads the world and finds the node in it.
     ///
     /// # Errors
@@ -55,10 +55,10 @@ impl Site {
             format!("{nodes} does not say where {name} is: add [[node]] id = \"{name}\" and mesh = \"host:port\"")
         })?;
         let region = world.region_name(node.region);
-        let site = Self { common: common.clone(), world, node, name, region, own };
+        let context = Self { common: common.clone(), world, node, name, region, own };
         // What the certificate says is found out before anything runs.
-        site.prove()?;
-        Ok(site)
+        context.prove()?;
+        Ok(context)
     }
 
     /// The world as its file says now.

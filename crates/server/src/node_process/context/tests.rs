@@ -43,34 +43,34 @@ impl Folder {
         self.write("ca.pem", self.ca.cert_pem());
     }
 
-    fn site(&self, role: NodeRole) -> Result<Site, String> {
+    fn context(&self, role: NodeRole) -> Result<NodeContext, String> {
         let config = CoreConfig::read(&self.dir.path().join("core.toml")).unwrap();
-        Site::read(&config.common, role).map_err(|error| format!("{error:#}"))
+        NodeContext::read(&config.common, role).map_err(|error| format!("{error:#}"))
     }
 
     fn why(&self) -> String {
-        self.site(NodeRole::Core).err().expect("a refusal")
+        self.context(NodeRole::Core).err().expect("a refusal")
     }
 }
 
 #[test]
 fn a_node_is_found_in_its_world_with_its_address_and_its_proof() {
     let folder = Folder::new();
-    let site = folder.site(NodeRole::Core).unwrap();
+    let context = folder.context(NodeRole::Core).unwrap();
     assert_eq!(
-        (site.node.to_string().as_str(), site.name.as_str(), site.region.as_str()),
+        (context.node.to_string().as_str(), context.name.as_str(), context.region.as_str()),
         ("r1/core/1", "eu-west/core/1", "eu-west")
     );
     let config = CoreConfig::read(&folder.dir.path().join("core.toml")).unwrap();
-    assert_eq!(site.mesh_bind(&config.common.mesh).to_string(), "0.0.0.0:7400");
+    assert_eq!(context.mesh_bind(&config.common.mesh).to_string(), "0.0.0.0:7400");
     let bound = MeshSection { bind: Some("[::1]:9".parse().unwrap()), ..config.common.mesh };
-    assert_eq!(site.mesh_bind(&bound).to_string(), "[::1]:9");
+    assert_eq!(context.mesh_bind(&bound).to_string(), "[::1]:9");
 }
 
 #[test]
 fn each_thing_that_keeps_a_node_from_starting_is_told_with_its_cure() {
     let folder = Folder::new();
-    let edge = folder.site(NodeRole::Edge).err().expect("a refusal");
+    let edge = folder.context(NodeRole::Edge).err().expect("a refusal");
     assert!(edge.contains("is a core: start it with `hearth core --config"), "{edge}");
 
     folder.write("nodes.toml", "");

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control_api::CopyStatus;
+use control_api::ReplicaStatus;
 use store::embedded::{Embedded, RegionState};
 use tokio::time::{MissedTickBehavior, interval};
 use tokio_util::sync::CancellationToken;
@@ -16,7 +16,7 @@ const EVERY: Duration = Duration::from_secs(1);
 const STATES: [&str; 5] = ["open", "full", "failed", "killed", "closed"];
 
 /// How the copy of a region is.
-pub(super) fn status(store: &Embedded, region: RegionId) -> Option<CopyStatus> {
+pub(super) fn status(store: &Embedded, region: RegionId) -> Option<ReplicaStatus> {
     let health = store.health(region)?;
     let state = match health.state {
         RegionState::Open if health.trouble.is_some() => "full",
@@ -25,7 +25,7 @@ pub(super) fn status(store: &Embedded, region: RegionId) -> Option<CopyStatus> {
         RegionState::Killed => "killed",
         RegionState::Closed => "closed",
     };
-    Some(CopyStatus {
+    Some(ReplicaStatus {
         state: state.to_owned(),
         free_bytes: health.free_bytes,
         reserve_bytes: health.reserve_bytes,
