@@ -15,7 +15,7 @@ use mesh::{Membership, Mesh};
 use tasks::Tasks;
 use tokio::sync::{mpsc, watch};
 use topology::World;
-use topology::placement::{self, FailedOver, Live, Owners};
+use topology::placement::{self, FailedOver, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
 use self::runner::{Runner, RunnerOptions};
@@ -136,7 +136,7 @@ async fn supervise(
             {
                 let membership = membership.borrow_and_update();
                 let drained = *draining.borrow_and_update();
-                Live::from_view(membership.nodes.iter().map(|(node, state)| {
+                LiveNodes::from_view(membership.nodes.iter().map(|(node, state)| {
                     (node, state.draining || (drained && *node == options.node))
                 }))
                 .with_failed_over(failed_over.borrow_and_update().clone())
@@ -162,7 +162,7 @@ fn desired(
     options: &OwnershipOptions,
     shard: &ShardId,
     owners: &Owners,
-    live: &Live,
+    live: &LiveNodes,
 ) -> DesiredOwner {
     match owners.of(shard) {
         Some(owner) if *owner != options.node => DesiredOwner::Other(owner.clone()),

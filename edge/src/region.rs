@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use region_cache::{EdgeRun, Regional, SessionEntry, SoftState, UserKey};
-use topology::Serve;
+use topology::ServeDecision;
 use wire::command::Actor;
 use wire::{TenantId, ZoneId};
 
@@ -66,7 +66,8 @@ impl Region {
     ) -> Arc<Self> {
         let Env { node, world, .. } = &**env;
         let served = world.zones.iter().map(|zone| zone.id);
-        let served = served.filter(|zone| world.edge_serves(node.region, *zone) == Serve::Yes);
+        let served =
+            served.filter(|zone| world.edge_serves(node.region, *zone) == ServeDecision::Yes);
         let zone = |id| (id, Zone { state: regional.zone(id), live_edges: Mutex::default() });
         Arc::new(Self {
             run: EdgeRun { edge: node.clone(), number: rand::random() },

@@ -9,7 +9,7 @@ use hearth_stories::socket::Socket;
 use hearth_stories::{HANG_TIMEOUT, eventually, http};
 use serde_json::Value;
 use topology::World;
-use topology::placement::{self, Live};
+use topology::placement::{self, LiveNodes};
 use wire::{ConversationId, NodeId};
 
 use crate::group;
@@ -116,7 +116,7 @@ async fn a_relay_that_dies_in_the_middle_of_a_talk_loses_nothing_and_doubles_not
     let first = meeting.said + 1;
     let away = meeting.world.regions[1].id;
     let shard = meeting.conversation.parse::<ConversationId>().unwrap().shard;
-    let live = Live::new(meeting.world.nodes());
+    let live = LiveNodes::new(meeting.world.nodes());
     let relay: NodeId = placement::follower(&shard, away, &live).unwrap();
     meeting.say(20).await;
     let kill = ["node", "kill", &relay.to_string()];

@@ -24,5 +24,7 @@ pub mod placement;
 pub mod world;
 
 pub use addresses::{Address, Addresses, HostPort};
-pub use placement::Live;
-pub use world::{Fence, IdentityProvider, Jwks, Link, Region, Serve, Tenant, Transit, World, Zone};
+pub use placement::LiveNodes;
+pub use world::{
+    Fence, IdentityProvider, Jwks, Link, Region, ServeDecision, Tenant, Transit, World, Zone,
+};

@@ -28,7 +28,7 @@ const POINTS_PER_CORE: u16 = 64;
 /// The input of placement beside the world, as one node sees it: the cores that are alive and not
 /// draining, and the regions that are failed over.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Live {
+pub struct LiveNodes {
     cores: BTreeSet<NodeId>,
     failed_over: FailedOver,
 }
@@ -36,7 +36,7 @@ pub struct Live {
 /// The regions that operators have failed over, with the zones concerned.
 pub type FailedOver = BTreeSet<(ZoneId, RegionId)>;
 
-impl Live {
+impl LiveNodes {
     /// Of these nodes, the cores.
     pub fn new(nodes: impl IntoIterator<Item = NodeId>) -> Self {
         let cores = nodes.into_iter().filter(|node| node.role == NodeRole::Core).collect();
@@ -75,13 +75,13 @@ impl Live {
 /// then, for multi-region, those of the other regions of its zone in successor order. Empty when no
 /// core may, or the world has no such shard.
 #[must_use]
-pub fn candidates(world: &World, shard: &ShardId, live: &Live) -> Vec<NodeId> {
+pub fn candidates(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<NodeId> {
     Rings::of(live).candidates(&region_order(world, shard, live), shard)
 }
 
 /// The core that should serve the shard: the first candidate.
 #[must_use]
-pub fn owner(world: &World, shard: &ShardId, live: &Live) -> Option<NodeId> {
+pub fn owner(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&region_order(world, shard, live), shard, live)
 }
 
@@ -89,18 +89,18 @@ pub fn owner(world: &World, shard: &ShardId, live: &Live) -> Option<NodeId> {
 /// over. It is [`owner`], except for a single-region shard whose home has no live core: then the
 /// core that would serve it after a failover.
 #[must_use]
-pub fn whom_to_ask(world: &World, shard: &ShardId, live: &Live) -> Option<NodeId> {
+pub fn whom_to_ask(world: &World, shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&home_and_others(world, shard), shard, live)
 }
 
 /// The core of a region that follows shards served in other regions, and relays their feed to the
 /// edges: the first of its live cores in ring order.
 #[must_use]
-pub fn follower(shard: &ShardId, region: RegionId, live: &Live) -> Option<NodeId> {
+pub fn follower(shard: &ShardId, region: RegionId, live: &LiveNodes) -> Option<NodeId> {
     owner_in(&[region], shard, live)
 }
 
-fn owner_in(order: &[RegionId], shard: &ShardId, live: &Live) -> Option<NodeId> {
+fn owner_in(order: &[RegionId], shard: &ShardId, live: &LiveNodes) -> Option<NodeId> {
     let region = order.iter().find(|region| live.of_region(**region).next().is_some())?;
     ring(live.of_region(*region)).get(&Key(shard)).map(|point| point.core.clone())
 }
@@ -110,7 +110,7 @@ fn owner_in(order: &[RegionId], shard: &ShardId, live: &Live) -> Option<NodeId> 
 /// off sees no majority and claims nothing. If both sides of a cut claimed, the conditional write
 /// would let only one win, but they would take the shard from each other again and again.
 #[must_use]
-pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &Live) -> bool {
+pub fn may_claim(world: &World, shard: &ShardId, me: &NodeId, live: &LiveNodes) -> bool {
     let Some(zone) = world.zone(shard.zone) else { return false };
     owner(world, shard, live).as_ref() == Some(me)
         && (me.region == shard.home || regions_with_live_cores(zone, live) >= zone.majority())
@@ -143,7 +143,7 @@ pub fn has_company<'a>(
 /// as the file lists them, the rest nearest first. For a single-region shard only home, or, if home
 /// is failed over, all others.
 #[must_use]
-pub fn region_order(world: &World, shard: &ShardId, live: &Live) -> Vec<RegionId> {
+pub fn region_order(world: &World, shard: &ShardId, live: &LiveNodes) -> Vec<RegionId> {
     let mut order = home_and_others(world, shard);
     if shard.durability == Durability::Region {
         if live.failed_over.contains(&(shard.zone, shard.home)) {
@@ -179,17 +179,17 @@ pub struct Owners(HashMap<ShardId, NodeId>);
 impl Owners {
     /// For all shards of the world.
     #[must_use]
-    pub fn compute(world: &World, live: &Live) -> Self {
+    pub fn compute(world: &World, live: &LiveNodes) -> Self {
         Self::by(world, live, |shard| region_order(world, shard, live))
     }
 
     /// As [`whom_to_ask`], for all shards of the world.
     #[must_use]
-    pub fn to_ask(world: &World, live: &Live) -> Self {
+    pub fn to_ask(world: &World, live: &LiveNodes) -> Self {
         Self::by(world, live, |shard| home_and_others(world, shard))
     }
 
-    fn by(world: &World, live: &Live, order: impl Fn(&ShardId) -> Vec<RegionId>) -> Self {
+    fn by(world: &World, live: &LiveNodes, order: impl Fn(&ShardId) -> Vec<RegionId>) -> Self {
         let rings = Rings::of(live);
         let owner = |shard: ShardId| {
             let ring = order(&shard).iter().find_map(|region| rings.0.get(region))?;
@@ -205,16 +205,16 @@ impl Owners {
     }
 }
 
-fn regions_with_live_cores(zone: &Zone, live: &Live) -> usize {
+fn regions_with_live_cores(zone: &Zone, live: &LiveNodes) -> usize {
     zone.regions.iter().filter(|region| live.of_region(**region).next().is_some()).count()
 }
 
 /// One ring a region.
-struct Rings(BTreeMap<RegionId, HashRing<Point, Stable>>);
+struct Rings(BTreeMap<RegionId, HashRing<Point, StableBuildHasher>>);
 
 /// Of the cores of one region.
-fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, Stable> {
-    let mut ring = HashRing::with_hasher(Stable);
+fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, StableBuildHasher> {
+    let mut ring = HashRing::with_hasher(StableBuildHasher);
     ring.batch_add(
         cores
             .flat_map(|core| (0..POINTS_PER_CORE).map(|n| Point { core: core.clone(), n }))
@@ -224,7 +224,7 @@ fn ring<'a>(cores: impl Iterator<Item = &'a NodeId>) -> HashRing<Point, Stable> 
 }
 
 impl Rings {
-    fn of(live: &Live) -> Self {
+    fn of(live: &LiveNodes) -> Self {
         let regions: BTreeSet<RegionId> = live.cores().map(|core| core.region).collect();
         Self(regions.into_iter().map(|region| (region, ring(live.of_region(region)))).collect())
     }
@@ -264,9 +264,9 @@ impl Hash for Key<'_> {
 }
 
 /// SHA-256, cut to 8 bytes.
-struct Stable;
+struct StableBuildHasher;
 
-impl BuildHasher for Stable {
+impl BuildHasher for StableBuildHasher {
     type Hasher = StableHasher;
     fn build_hasher(&self) -> StableHasher {
         StableHasher(Sha256::new())

@@ -162,7 +162,7 @@ pub struct Link {
 
 /// Whether an edge may serve a tenant's users.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Serve {
+pub enum ServeDecision {
     /// It may.
     Yes,
     /// It may not; edges in these regions may, nearest first.
@@ -285,13 +285,15 @@ impl World {
     /// Whether the edges of a region may serve users whose tenant lives in a zone. A region or zone
     /// that the world does not know is refused with every region as an alternative.
     #[must_use]
-    pub fn edge_serves(&self, region: RegionId, zone: ZoneId) -> Serve {
+    pub fn edge_serves(&self, region: RegionId, zone: ZoneId) -> ServeDecision {
         match self.zone(zone) {
             Some(zone) if zone.transit == Transit::Allow || zone.regions.contains(&region) => {
-                Serve::Yes
+                ServeDecision::Yes
             }
-            Some(zone) => Serve::Refuse { alternatives: self.nearest_first(region, &zone.regions) },
-            None => Serve::Refuse {
+            Some(zone) => {
+                ServeDecision::Refuse { alternatives: self.nearest_first(region, &zone.regions) }
+            }
+            None => ServeDecision::Refuse {
                 alternatives: self.regions.iter().map(|region| region.id).collect(),
             },
         }

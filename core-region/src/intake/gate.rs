@@ -3,7 +3,7 @@
 //! it.
 
 use topology::World;
-use topology::world::Serve;
+use topology::world::ServeDecision;
 use wire::codec::Unknown;
 use wire::command::{Actor, Command, MeshCommand, Query, Refusal, UserCommand};
 use wire::stream::ToOwner;
@@ -18,7 +18,7 @@ pub(crate) fn may_open(world: &World, shard: &ShardId, peer: &NodeId) -> bool {
         NodeRole::Core | NodeRole::Worker => {
             world.zone(shard.zone).is_some_and(|zone| zone.regions.contains(&peer.region))
         }
-        NodeRole::Edge => matches!(world.edge_serves(peer.region, shard.zone), Serve::Yes),
+        NodeRole::Edge => matches!(world.edge_serves(peer.region, shard.zone), ServeDecision::Yes),
     }
 }
 
@@ -37,7 +37,7 @@ pub(crate) fn may_feed(
     } else {
         peer.role == NodeRole::Edge && peer.region == here.region
     };
-    is_next && world.edge_serves(peer.region, shard.zone) == Serve::Yes
+    is_next && world.edge_serves(peer.region, shard.zone) == ServeDecision::Yes
 }
 
 /// Whether a peer may say this on the stream of a feed: it gets what comes, and learns nothing else.

@@ -21,7 +21,7 @@ use tasks::{Tasks, clock};
 use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 use topology::World;
-use topology::placement::{self, FailedOver, Live};
+use topology::placement::{self, FailedOver, LiveNodes};
 use wire::{Durability, NodeId, RegionId, ShardId, Slot, ZoneId};
 
 use self::policy::Policy;
@@ -374,10 +374,10 @@ impl Failover {
         self.live().of_region(region).next().is_some()
     }
 
-    fn live(&self) -> Live {
+    fn live(&self) -> LiveNodes {
         let membership = self.mesh.membership();
         let view = membership.borrow();
-        Live::new(view.nodes.keys().cloned())
+        LiveNodes::new(view.nodes.keys().cloned())
     }
 }
 

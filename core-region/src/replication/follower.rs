@@ -25,7 +25,7 @@ use tasks::{Tasks, clock};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use topology::World;
-use topology::placement::{self, Live};
+use topology::placement::{self, LiveNodes};
 use wire::{Durability, NodeId, Position, RegionId, ShardId, Slot};
 
 use crate::projector::project_frames;
@@ -172,7 +172,7 @@ impl Follow {
         let live = {
             let membership = self.mesh.membership();
             let view = membership.borrow();
-            Live::new(view.nodes.keys().cloned())
+            LiveNodes::new(view.nodes.keys().cloned())
         };
         let here = self.node.region;
         let shards = self.world.all_shards().into_iter();

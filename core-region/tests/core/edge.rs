@@ -9,7 +9,7 @@ use bytes::Bytes;
 use mesh::{Mesh, Receiver, Sender};
 use tokio::time::Instant;
 use topology::World;
-use topology::placement::{self, Live};
+use topology::placement::{self, LiveNodes};
 use wire::change::Event;
 use wire::command::{
     Ack, Actor, Answer, Command, Delivery, Draft, Query, Refusal, UserCommand, View,
@@ -71,8 +71,9 @@ impl Edge {
             let owner = hint.take().or_else(|| {
                 let membership = self.mesh.membership();
                 let view = membership.borrow();
-                let live =
-                    Live::from_view(view.nodes.iter().map(|(node, state)| (node, state.draining)));
+                let live = LiveNodes::from_view(
+                    view.nodes.iter().map(|(node, state)| (node, state.draining)),
+                );
                 placement::whom_to_ask(&self.world, &shard, &live)
             });
             if let Some(owner) = owner

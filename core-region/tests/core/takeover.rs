@@ -170,7 +170,7 @@ async fn a_draining_core_does_not_take_back_what_it_has_handed_over() {
 
 /// How many of the world's shards should be a core's while all cores live.
 fn expected(site: &Harness, node: &NodeId) -> usize {
-    let live = topology::placement::Live::new(site.cores.keys().cloned());
+    let live = topology::placement::LiveNodes::new(site.cores.keys().cloned());
     let shards = site.world.all_shards();
     shards
         .iter()

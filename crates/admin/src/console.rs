@@ -31,7 +31,7 @@ mod service;
 mod stream;
 mod view;
 
-pub use deployment::{Deployment, Silence};
+pub use deployment::{Deployment, NoReport};
 pub use meters::Meters;
 pub use recorder::Recorder;
 pub use report::{Cursor, Follower, Link, Observation, Presence, Report, Shard, Stage, State};

@@ -19,5 +19,5 @@ pub mod telemetry;
 
 pub use command::{AdminCommand, CommandHandler, Target};
 pub use listener::{Admin, AdminOptions, Readiness, serve};
-pub use operator::{Operator, Reloaded, Steering};
+pub use operator::{NodeControl, Operator, ReloadOutcome};
 pub use telemetry::LogFormat;

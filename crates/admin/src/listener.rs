@@ -21,7 +21,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::access::{self, Caller};
 use crate::console::{self, Console};
-use crate::operator::{self, Steering};
+use crate::operator::{self, NodeControl};
 use crate::telemetry;
 
 /// How often the samples of histograms are folded into their buckets when nobody scrapes.
@@ -55,7 +55,7 @@ pub struct AdminOptions {
     /// The same for `/status`.
     pub status: Arc<dyn Fn() -> serde_json::Value + Send + Sync>,
     /// What it may be asked to do; none: nothing.
-    pub steering: Option<Steering>,
+    pub steering: Option<NodeControl>,
     /// The view of the whole mesh, if it has one.
     pub console: Option<Arc<Console>>,
     /// Names under which `/status` and the console answer, beside addresses and `localhost`.
@@ -99,7 +99,7 @@ impl Admin {
 /// For endpoints that operators and tools of the same machine use; what faces users is the edge's.
 pub async fn serve(listener: net::Listener, router: Router, stop: CancellationToken) {
     let service = router.into_make_service_with_connect_info::<Caller>();
-    let served = axum::serve(Accepting(listener), service)
+    let served = axum::serve(AxumListener(listener), service)
         .with_graceful_shutdown(stop.cancelled_owned())
         .await;
     if let Err(error) = served {
@@ -160,9 +160,9 @@ async fn upkeep(stop: CancellationToken) {
     }
 }
 
-struct Accepting(net::Listener);
+struct AxumListener(net::Listener);
 
-impl axum::serve::Listener for Accepting {
+impl axum::serve::Listener for AxumListener {
     type Io = net::Stream;
     type Addr = SocketAddr;
 
@@ -183,8 +183,8 @@ impl axum::serve::Listener for Accepting {
     }
 }
 
-impl Connected<IncomingStream<'_, Accepting>> for Caller {
-    fn connect_info(stream: IncomingStream<'_, Accepting>) -> Self {
+impl Connected<IncomingStream<'_, AxumListener>> for Caller {
+    fn connect_info(stream: IncomingStream<'_, AxumListener>) -> Self {
         Self(stream.remote_addr().ip())
     }
 }

@@ -32,12 +32,12 @@ pub trait Operator: CommandHandler {
     fn undrain(&self) -> Result<(), String>;
 
     /// Reads its files again. May block for as long as reading a few files takes.
-    fn reload(&self) -> Reloaded;
+    fn reload(&self) -> ReloadOutcome;
 }
 
 /// What came of a reload. What is refused stays as it was.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
-pub struct Reloaded {
+pub struct ReloadOutcome {
     /// What holds from now on.
     pub taken: Vec<String>,
     /// What does not, each with the reason and the cure.
@@ -46,7 +46,7 @@ pub struct Reloaded {
 
 /// Who may ask, and of whom.
 #[derive(Clone)]
-pub struct Steering {
+pub struct NodeControl {
     /// The node.
     pub operator: Arc<dyn Operator>,
     /// Resolves region names.
@@ -56,8 +56,8 @@ pub struct Steering {
 }
 
 /// The routes.
-pub(super) fn router(steering: Steering) -> Router {
-    let Steering { operator, world, token } = steering;
+pub(super) fn router(steering: NodeControl) -> Router {
+    let NodeControl { operator, world, token } = steering;
     let commands =
         CommandRoutes { handler: operator.clone(), world, unknown_region: StatusCode::CONFLICT };
     let routes = Router::new()

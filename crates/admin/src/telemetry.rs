@@ -9,7 +9,7 @@ use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
 use serde::Deserialize;
 use tracing_subscriber::EnvFilter;
 
-use crate::console::meters::Tap;
+use crate::console::meters::MirrorRecorder;
 
 /// The variable that filters logs, such as `info,hearth_mesh=debug`.
 pub const FILTER_VARIABLE: &str = "HEARTH_LOG";
@@ -64,7 +64,7 @@ pub fn metrics() -> &'static PrometheusHandle {
             .expect("there are buckets")
             .build_recorder();
         let handle = recorder.handle();
-        if metrics::set_global_recorder(Tap(recorder)).is_err() {
+        if metrics::set_global_recorder(MirrorRecorder(recorder)).is_err() {
             tracing::warn!("metrics go to another recorder; this one stays empty");
         }
         help::describe();

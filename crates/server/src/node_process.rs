@@ -46,7 +46,7 @@ use std::time::Duration;
 
 use ::store::scylla::Scylla;
 use admin::console::{Meters, Recorder};
-use admin::{Admin, AdminOptions, Operator as _, Steering};
+use admin::{Admin, AdminOptions, NodeControl, Operator as _};
 use anyhow::{Context as _, bail};
 use mesh::MeshOptions;
 use net::{Net, OsNet};
@@ -245,7 +245,7 @@ impl Process {
         let token = config.token_file.as_deref().map(context::secret).transpose()?;
         let console = Some(self.console(token.clone()));
         let world = Arc::clone(&self.shared.context.world);
-        let steering = Some(Steering { operator: Arc::new(self.clone()), world, token });
+        let steering = Some(NodeControl { operator: Arc::new(self.clone()), world, token });
         let mut hosts = config.hosts.clone();
         hosts.push(self.shared.context.own.mesh.host.clone());
         let (ready, status) = (self.clone(), self.clone());

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use mesh::Membership;
 use tokio::sync::watch;
 use topology::World;
-use topology::placement::{self, Live, Owners};
+use topology::placement::{self, LiveNodes, Owners};
 use wire::{NodeId, NodeRole, ShardId};
 
 /// One view.
 #[derive(Default)]
 pub struct OwnerView {
     owners: Owners,
-    live: Live,
+    live: LiveNodes,
     membership: Arc<Membership>,
 }
 
@@ -37,8 +37,9 @@ impl OwnerView {
     }
 
     fn compute(world: &World, membership: Arc<Membership>) -> Self {
-        let live =
-            Live::from_view(membership.nodes.iter().map(|(node, state)| (node, state.draining)));
+        let live = LiveNodes::from_view(
+            membership.nodes.iter().map(|(node, state)| (node, state.draining)),
+        );
         Self { owners: Owners::to_ask(world, &live), live, membership }
     }
 

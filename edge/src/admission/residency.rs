@@ -13,7 +13,8 @@ pub(crate) fn check(env: &Env, endpoint: Endpoint, tenant: &TenantId) -> Result<
     let Some(zone) = env.world.zone_of(tenant) else {
         return Err(Refused::new(ErrorCode::Forbidden, "tenant not served here"));
     };
-    let topology::Serve::Refuse { alternatives } = env.world.edge_serves(env.node.region, zone.id)
+    let topology::ServeDecision::Refuse { alternatives } =
+        env.world.edge_serves(env.node.region, zone.id)
     else {
         return Ok(());
     };
@@ -38,7 +39,8 @@ pub(crate) fn alternatives(env: &Env, tenant: &TenantId) -> Vec<String> {
     let Some(zone) = env.world.zone_of(tenant) else { return Vec::new() };
     let regions: Vec<RegionId> = env.world.regions.iter().map(|region| region.id).collect();
     let mut nearest = env.world.nearest_first(env.node.region, &regions);
-    nearest.retain(|region| env.world.edge_serves(*region, zone.id) == topology::Serve::Yes);
+    nearest
+        .retain(|region| env.world.edge_serves(*region, zone.id) == topology::ServeDecision::Yes);
     urls(env, &nearest)
 }
 

@@ -1,14 +1,14 @@
 //! Selects the hub of a region, and restricts presence to the regions that may serve a tenant.
 
 use mesh::{Membership, Mesh};
-use topology::{Serve, World};
+use topology::{ServeDecision, World};
 use wire::version::Feature;
 use wire::{NodeId, NodeRole, RegionId, TenantId};
 
 /// Returns whether a region's edges may serve a tenant, and so may know its users' presence.
 /// Checked before any presence is sent to or accepted from another node.
 pub(super) fn may_know(world: &World, region: RegionId, tenant: &TenantId) -> bool {
-    world.tenancy(tenant).is_some_and(|of| world.edge_serves(region, of.zone) == Serve::Yes)
+    world.tenancy(tenant).is_some_and(|of| world.edge_serves(region, of.zone) == ServeDecision::Yes)
 }
 
 /// Returns the presence hub of a region, or `None` if the region has no live edge.

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use topology::placement::{self, Live};
+use topology::placement::{self, LiveNodes};
 use wire::command::Answer;
 use wire::stream::{FromOwner, Purpose, ToReplica};
 use wire::version::Feature;
@@ -23,7 +23,7 @@ impl<F: Feed> Route<F> {
         }
         let members = self.env.mesh.membership().borrow().clone();
         let is_supported = |node: &&NodeId| !self.env.mesh.lacks(node, Feature::Replicas);
-        let live = Live::new(members.nodes.keys().filter(is_supported).cloned());
+        let live = LiveNodes::new(members.nodes.keys().filter(is_supported).cloned());
         let regions = &self.env.world.zone(shard.zone)?.regions;
         let nearest = self.env.world.nearest_first(self.env.mesh.node().region, regions);
         let replica =

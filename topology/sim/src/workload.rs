@@ -26,7 +26,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 use client::{Endpoints, TokenError, Tokens};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use topology::{Serve, World};
+use topology::{ServeDecision, World};
 use wire::{ConversationId, DeviceId, NodeRole, RegionId, TenantId, UserId};
 
 use crate::ledger::Ledger;
@@ -111,7 +111,7 @@ impl Workload {
         };
         let serving: Vec<RegionId> = self.world.regions.iter().map(|region| region.id).collect();
         let mut near = self.world.nearest_first(self.region, &serving);
-        near.retain(|region| self.world.edge_serves(*region, zone) == Serve::Yes);
+        near.retain(|region| self.world.edge_serves(*region, zone) == ServeDecision::Yes);
         // Inside the zone first.
         near.sort_by_key(|region| {
             !self.world.zone(zone).is_some_and(|zone| zone.regions.contains(region))

@@ -15,12 +15,12 @@ fn world(cores: u16, shards: u16) -> World {
     world
 }
 
-fn all(world: &World) -> Live {
-    Live::new(world.nodes())
+fn all(world: &World) -> LiveNodes {
+    LiveNodes::new(world.nodes())
 }
 
-fn without(live: &Live, gone: impl Fn(&NodeId) -> bool) -> Live {
-    Live::new(live.cores().filter(|core| !gone(core)).cloned())
+fn without(live: &LiveNodes, gone: impl Fn(&NodeId) -> bool) -> LiveNodes {
+    LiveNodes::new(live.cores().filter(|core| !gone(core)).cloned())
 }
 
 fn shard(home: u16, durability: Durability) -> ShardId {
@@ -146,7 +146,7 @@ fn a_home_alone_goes_on_claiming_its_own() {
 fn a_draining_core_is_no_candidate() {
     let world = World::default_world();
     let nodes = world.nodes();
-    let live = Live::from_view(nodes.iter().map(|node| (node, node.region == RegionId(1))));
+    let live = LiveNodes::from_view(nodes.iter().map(|node| (node, node.region == RegionId(1))));
     assert_eq!(live.of_region(RegionId(1)).count(), 0);
     assert_eq!(live.cores().count(), 4, "no edges");
     assert_eq!(
@@ -215,7 +215,7 @@ fn a_newcomer_takes_only_its_share(cores: u16, newcomer: &str) -> Result<(), Tes
     let world = world(cores, 256);
     let before = all(&world);
     let newcomer = node(newcomer);
-    let after = Live::new(before.cores().cloned().chain([newcomer.clone()]));
+    let after = LiveNodes::new(before.cores().cloned().chain([newcomer.clone()]));
     let (old, new) = (Owners::compute(&world, &before), Owners::compute(&world, &after));
     let mut moved = 0;
     for shard in world.all_shards() {
@@ -248,7 +248,7 @@ proptest! {
     fn in_any_view_at_most_one_may_claim(dead in proptest::collection::vec(any::<bool>(), 9)) {
         let world = World::default_world();
         let nodes = world.nodes();
-        let live = Live::new(nodes.iter().zip(&dead).filter(|(_, dead)| !**dead).map(|(node, _)| node.clone()));
+        let live = LiveNodes::new(nodes.iter().zip(&dead).filter(|(_, dead)| !**dead).map(|(node, _)| node.clone()));
         for shard in world.all_shards() {
             let claimants: Vec<&NodeId> = nodes.iter().filter(|node| may_claim(&world, &shard, node, &live)).collect();
             prop_assert!(claimants.len() <= 1);

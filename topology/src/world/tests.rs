@@ -68,11 +68,14 @@ fn an_edge_outside_a_zone_carries_its_frames_or_names_those_inside() {
     let [global, eu] = ["global", "eu"].map(|name| world.zone_by_name(name).unwrap().id);
     let [eu_west, us_east] =
         ["eu-west", "us-east"].map(|name| world.region_by_name(name).unwrap().id);
-    assert_eq!(world.edge_serves(us_east, global), Serve::Yes);
-    assert_eq!(world.edge_serves(eu_west, eu), Serve::Yes);
-    assert_eq!(world.edge_serves(us_east, eu), Serve::Refuse { alternatives: vec![eu_west] });
+    assert_eq!(world.edge_serves(us_east, global), ServeDecision::Yes);
+    assert_eq!(world.edge_serves(eu_west, eu), ServeDecision::Yes);
+    assert_eq!(
+        world.edge_serves(us_east, eu),
+        ServeDecision::Refuse { alternatives: vec![eu_west] }
+    );
     let six = World::shipped("six-regions").unwrap();
-    let Serve::Refuse { alternatives } = six.edge_serves(RegionId(2), ZoneId(2)) else {
+    let ServeDecision::Refuse { alternatives } = six.edge_serves(RegionId(2), ZoneId(2)) else {
         panic!("denied")
     };
     let names: Vec<String> = alternatives.iter().map(|id| six.region_name(*id)).collect();

@@ -7,14 +7,14 @@ use serde::Serialize;
 use topology::World;
 use wire::NodeId;
 
-use super::deployment::Silence;
+use super::deployment::NoReport;
 use super::history::History;
 use super::report::{Cursor, EVENTS_MAX, Event, Observation, Report};
 use super::ring::Ring;
 
 #[derive(Default)]
 pub(super) struct Collector {
-    pub(super) nodes: BTreeMap<NodeId, Heard>,
+    pub(super) nodes: BTreeMap<NodeId, NodeRecord>,
     pub(super) history: History,
     /// Of a console that is no node.
     own_events: Ring<Entry, EVENTS_MAX>,
@@ -22,17 +22,17 @@ pub(super) struct Collector {
 }
 
 /// Of one node.
-pub(super) struct Heard {
-    pub(super) now: Result<Observation, Silence>,
+pub(super) struct NodeRecord {
+    pub(super) now: Result<Observation, NoReport>,
     /// When it last answered.
     pub(super) at_ms: Option<u64>,
     pub(super) cursor: Cursor,
     events: Ring<Entry, EVENTS_MAX>,
 }
 
-impl Default for Heard {
+impl Default for NodeRecord {
     fn default() -> Self {
-        let now = Err(Silence::Silent);
+        let now = Err(NoReport::Silent);
         Self { now, at_ms: None, cursor: Cursor::default(), events: Ring::default() }
     }
 }
@@ -60,7 +60,7 @@ impl Collector {
         }
     }
 
-    pub(super) fn miss(&mut self, node: &NodeId, why: Silence) {
+    pub(super) fn miss(&mut self, node: &NodeId, why: NoReport) {
         self.nodes.entry(node.clone()).or_default().now = Err(why);
     }
 

@@ -15,7 +15,7 @@ pub trait Deployment: CommandHandler {
     fn nodes(&self) -> Vec<NodeId>;
 
     /// Asks one of them. Must be cancel safe: the console does not wait long.
-    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, Silence>;
+    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, NoReport>;
 
     /// Whether a rehearsal has cut the direct way between two regions.
     fn is_cut(&self, a: RegionId, b: RegionId) -> bool;
@@ -30,7 +30,7 @@ pub trait Deployment: CommandHandler {
 /// Why there is no report of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub enum Silence {
+pub enum NoReport {
     /// It has not answered in time, or not with a report.
     Silent,
     /// A rehearsal has killed it.

@@ -29,7 +29,7 @@ struct Durations {
 
 /// One second of the whole mesh.
 #[derive(Serialize)]
-pub(super) struct Second {
+pub(super) struct MeshSample {
     at_ms: u64,
     sessions: u64,
     commits: u64,
@@ -70,10 +70,10 @@ impl History {
         self.paths = self.paths.split_off(&now_s.saturating_sub(LATENCY_S as u64));
     }
 
-    pub(super) fn seconds(&self, window_s: u64, now_s: u64) -> Vec<Second> {
+    pub(super) fn seconds(&self, window_s: u64, now_s: u64) -> Vec<MeshSample> {
         let end = (now_s + 1).saturating_sub(INCOMPLETE_S);
         let seconds =
-            self.sums.range(end.saturating_sub(window_s)..end).map(|(at_s, sum)| Second {
+            self.sums.range(end.saturating_sub(window_s)..end).map(|(at_s, sum)| MeshSample {
                 at_ms: at_s * 1_000,
                 sessions: sum.sessions,
                 commits: sum.commit.count(),

@@ -1,4 +1,4 @@
-//! The few metrics that the console shows. A [`Tap`] before the Prometheus recorder copies them to
+//! The few metrics that the console shows. A [`MirrorRecorder`] before the Prometheus recorder copies them to
 //! the [`Meters`] of their node, so edges and cores know nothing of the console.
 
 use std::cell::OnceCell;
@@ -80,9 +80,9 @@ impl<T: Default> Labelled<T> {
 }
 
 /// Passes every metric to another recorder, and copies those of the console.
-pub(crate) struct Tap<R>(pub(crate) R);
+pub(crate) struct MirrorRecorder<R>(pub(crate) R);
 
-impl<R: Recorder> Recorder for Tap<R> {
+impl<R: Recorder> Recorder for MirrorRecorder<R> {
     fn register_counter(&self, key: &Key, metadata: &Metadata<'_>) -> Counter {
         let counter = self.0.register_counter(key, metadata);
         let refused = |code| Meters::current().refused.of(code);
@@ -96,7 +96,7 @@ impl<R: Recorder> Recorder for Tap<R> {
             "hearth_residency_refusals_total" => refused("wrong_zone"),
             _ => return counter,
         };
-        Counter::from_arc(Arc::new(Both(counter, copy)))
+        Counter::from_arc(Arc::new(Mirrored(counter, copy)))
     }
 
     fn register_histogram(&self, key: &Key, metadata: &Metadata<'_>) -> Histogram {
@@ -107,7 +107,7 @@ impl<R: Recorder> Recorder for Tap<R> {
             "hearth_edge_deliver_seconds" => Meters::current().deliver.of(label(key)),
             _ => return histogram,
         };
-        Histogram::from_arc(Arc::new(Both(histogram, copy)))
+        Histogram::from_arc(Arc::new(Mirrored(histogram, copy)))
     }
 
     fn register_gauge(&self, key: &Key, metadata: &Metadata<'_>) -> Gauge {
@@ -132,9 +132,9 @@ fn label(key: &Key) -> &str {
 }
 
 /// A metric and its copy.
-struct Both<M, C>(M, Arc<C>);
+struct Mirrored<M, C>(M, Arc<C>);
 
-impl CounterFn for Both<Counter, AtomicU64> {
+impl CounterFn for Mirrored<Counter, AtomicU64> {
     fn increment(&self, by: u64) {
         self.0.increment(by);
         self.1.fetch_add(by, Relaxed);
@@ -146,7 +146,7 @@ impl CounterFn for Both<Counter, AtomicU64> {
     }
 }
 
-impl HistogramFn for Both<Histogram, AtomicHistogram> {
+impl HistogramFn for Mirrored<Histogram, AtomicHistogram> {
     fn record(&self, seconds: f64) {
         self.0.record(seconds);
         self.1.record(seconds);

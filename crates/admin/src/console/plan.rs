@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 
 use serde::Serialize;
 use serde_json::Value;
-use topology::placement::{Live, Owners};
+use topology::placement::{LiveNodes, Owners};
 use wire::{NodeId, ShardId};
 
 use super::view::View;
@@ -83,6 +83,6 @@ fn placement(view: &View<'_>, command: Option<&AdminCommand>) -> Owners {
         )
         | None => {}
     }
-    let live = Live::new(nodes.into_iter().cloned()).with_failed_over(failed_over);
+    let live = LiveNodes::new(nodes.into_iter().cloned()).with_failed_over(failed_over);
     Owners::compute(view.world, &live)
 }

@@ -14,7 +14,7 @@ use topology::World;
 use wire::NodeId;
 
 use super::collector::Collector;
-use super::deployment::{Deployment, Silence};
+use super::deployment::{Deployment, NoReport};
 use super::plan::Plan;
 use super::recorder::Recorder;
 use super::report::Event;
@@ -83,7 +83,7 @@ impl Console {
         for page in 0..PAGES_MAX {
             let cursor = self.collector().nodes.get(node).map(|heard| heard.cursor);
             let asked = self.options.deployment.report(node, cursor.unwrap_or_default());
-            let report = match timeout_at(deadline, asked).await.unwrap_or(Err(Silence::Silent)) {
+            let report = match timeout_at(deadline, asked).await.unwrap_or(Err(NoReport::Silent)) {
                 Ok(report) => report,
                 Err(why) if page == 0 => return self.collector().miss(node, why),
                 // It has answered. The next round reads on.

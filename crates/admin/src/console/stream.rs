@@ -29,7 +29,7 @@ type Frame = Result<Event, axum::Error>;
 
 /// What one reader has got so far.
 #[derive(Default)]
-struct Sent {
+struct StreamPosition {
     mesh: Option<Value>,
     event: Option<u64>,
     records: BTreeMap<u64, CommandRecord>,
@@ -40,7 +40,7 @@ pub(super) fn frames(
     console: Arc<Console>,
     place: OwnedSemaphorePermit,
 ) -> impl Stream<Item = Frame> {
-    let rounds = stream::unfold((Sent::default(), console, place), |mut reader| async {
+    let rounds = stream::unfold((StreamPosition::default(), console, place), |mut reader| async {
         let (sent, console, _) = &mut reader;
         if sent.mesh.is_some() {
             tokio::time::sleep(INTERVAL).await;
@@ -52,7 +52,7 @@ pub(super) fn frames(
     rounds.flatten()
 }
 
-impl Sent {
+impl StreamPosition {
     async fn mesh_and_events(&mut self, console: &Console) -> Vec<Frame> {
         let heard = console.look().await;
         let (mesh, events) = (console.mesh(&heard), heard.events(self.event, EVENTS_MAX));

@@ -74,7 +74,7 @@ fn the_latest_term_owns_a_shard_but_never_an_edge_a_foreign_core_or_a_silent_one
         let report = Report { now: serving_all(epoch), ..Report::default() };
         heard.take(&world, &id(node), report, NOW_MS);
     }
-    heard.miss(&id("r1/core/2"), Silence::Silent);
+    heard.miss(&id("r1/core/2"), NoReport::Silent);
     let mesh = View::new(&world, &heard).to_json(|_, _| false);
     for shard in mesh["shards"].as_array().unwrap() {
         let owner = if shard["zone"] == "eu" { "eu-west/core/1" } else { "us-east/core/1" };

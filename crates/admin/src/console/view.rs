@@ -9,8 +9,8 @@ use topology::placement::FailedOver;
 use topology::world::{Fence, Transit};
 use wire::{NodeId, RegionId, ShardId};
 
-use super::collector::{Collector, Heard};
-use super::deployment::Silence;
+use super::collector::{Collector, NodeRecord};
+use super::deployment::NoReport;
 use super::report::{Shard, Stage, State};
 
 pub(super) struct View<'a> {
@@ -92,9 +92,9 @@ impl<'a> View<'a> {
         let nodes = || here.clone().map(|(_, heard)| heard.now.as_ref());
         if nodes().next().is_none() {
             "empty"
-        } else if nodes().all(|now| matches!(now, Err(Silence::Killed))) {
+        } else if nodes().all(|now| matches!(now, Err(NoReport::Killed))) {
             "killed"
-        } else if nodes().all(|now| matches!(now, Err(Silence::Silent))) {
+        } else if nodes().all(|now| matches!(now, Err(NoReport::Silent))) {
             "lost"
         } else if nodes().all(|now| now.is_ok_and(|now| now.state == State::Drained)) {
             "drained"
@@ -107,7 +107,7 @@ impl<'a> View<'a> {
         }
     }
 
-    fn node(&self, node: &NodeId, heard: &Heard) -> Value {
+    fn node(&self, node: &NodeId, heard: &NodeRecord) -> Value {
         let now = heard.now.as_ref().ok();
         json!({
             "node": self.world.name_of(node),

@@ -11,7 +11,7 @@ use wire::{ConversationId, ConversationKind};
 
 use super::*;
 use crate::command::{AdminCommand, CommandHandler};
-use crate::operator::{Operator, Reloaded};
+use crate::operator::{Operator, ReloadOutcome};
 
 async fn started(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> Admin {
     started_with(readiness, None).await
@@ -19,7 +19,7 @@ async fn started(readiness: impl Fn() -> Readiness + Send + Sync + 'static) -> A
 
 async fn started_with(
     readiness: impl Fn() -> Readiness + Send + Sync + 'static,
-    steering: Option<Steering>,
+    steering: Option<NodeControl>,
 ) -> Admin {
     let listener = net::OsNet.listen("127.0.0.1:0".parse().unwrap()).await.unwrap();
     let status = Arc::new(|| serde_json::json!({"node": "eu-west/core/1"}));
@@ -100,13 +100,13 @@ async fn a_stopped_endpoint_is_gone_in_time() {
 
 /// Remembers what it was asked.
 #[derive(Default)]
-struct Obedient {
+struct FakeOperator {
     asked: std::sync::Mutex<Vec<&'static str>>,
     refuses: AtomicBool,
 }
 
 #[async_trait::async_trait]
-impl CommandHandler for Obedient {
+impl CommandHandler for FakeOperator {
     async fn execute(&self, command: &AdminCommand) -> Result<serde_json::Value, String> {
         let AdminCommand::Move { conversation, to } = command else {
             return Err("unsupported".into());
@@ -116,7 +116,7 @@ impl CommandHandler for Obedient {
     }
 }
 
-impl Operator for Obedient {
+impl Operator for FakeOperator {
     fn drain(&self) -> Result<(), String> {
         self.asked.lock().unwrap().push("drain");
         if self.refuses.load(Ordering::SeqCst) { Err("it is starting".into()) } else { Ok(()) }
@@ -127,21 +127,21 @@ impl Operator for Obedient {
         Ok(())
     }
 
-    fn reload(&self) -> Reloaded {
+    fn reload(&self) -> ReloadOutcome {
         self.asked.lock().unwrap().push("reload");
         let refused =
             if self.refuses.load(Ordering::SeqCst) { vec!["the world".into()] } else { vec![] };
-        Reloaded { taken: vec!["the certificate".into()], refused }
+        ReloadOutcome { taken: vec!["the certificate".into()], refused }
     }
 }
 
 #[tokio::test]
 async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
-    let operator = Arc::new(Obedient::default());
+    let operator = Arc::new(FakeOperator::default());
     let world = Arc::new(World::default_world());
     let shard = world.all_shards()[0];
     let id = ConversationId { kind: ConversationKind::Group, shard, unique: [7; 16] };
-    let steering = Steering { operator: operator.clone(), world, token: Some("secret".into()) };
+    let steering = NodeControl { operator: operator.clone(), world, token: Some("secret".into()) };
     let admin = started_with(Readiness::default, Some(steering)).await;
     for token in [None, Some("wrong"), Some("")] {
         for path in [
@@ -188,7 +188,7 @@ async fn orders_are_taken_from_whoever_shows_the_token_and_from_nobody_else() {
 #[tokio::test]
 async fn a_node_without_a_token_takes_no_orders_and_says_what_to_do() {
     let world = Arc::new(World::default_world());
-    let steering = Steering { operator: Arc::new(Obedient::default()), world, token: None };
+    let steering = NodeControl { operator: Arc::new(FakeOperator::default()), world, token: None };
     let admin = started_with(Readiness::default, Some(steering)).await;
     let (status, text) = ask(&admin, "POST", "/drain", Some("anything")).await;
     assert!(status == 403 && text.contains("[admin] token_file"), "{status} {text}");

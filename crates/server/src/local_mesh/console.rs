@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use ::admin::{AdminCommand, CommandHandler, Target};
-use admin::console::{Console, ConsoleOptions, Cursor, Deployment, Report, Silence};
+use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report};
 use anyhow::{bail, ensure};
 use async_trait::async_trait;
 use control_api::{EndedSessions, RegionState};
@@ -89,8 +89,8 @@ impl Deployment for LocalWorld {
         self.resources.world.nodes()
     }
 
-    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, Silence> {
-        self.regions.iter().find_map(|region| region.report(node, cursor)).ok_or(Silence::Killed)
+    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {
+        self.regions.iter().find_map(|region| region.report(node, cursor)).ok_or(NoReport::Killed)
     }
 
     fn is_cut(&self, a: RegionId, b: RegionId) -> bool {

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use admin::AdminCommand;
-use admin::console::{Console, ConsoleOptions, Cursor, Deployment, Report, Silence, State};
+use admin::console::{Console, ConsoleOptions, Cursor, Deployment, NoReport, Report, State};
 use async_trait::async_trait;
 use serde_json::Value;
 use tasks::clock::unix_ms;
@@ -56,11 +56,11 @@ impl Deployment for Process {
         self.shared.addresses.borrow().iter().map(|(node, _)| node.clone()).collect()
     }
 
-    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, Silence> {
+    async fn report(&self, node: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {
         if *node == self.shared.context.node {
             return Ok(self.own_report(cursor));
         }
-        reports::ask(&self.shared.node.get().ok_or(Silence::Silent)?.mesh, node, cursor).await
+        reports::ask(&self.shared.node.get().ok_or(NoReport::Silent)?.mesh, node, cursor).await
     }
 
     fn can(&self) -> &'static [&'static str] {

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use admin::console::State;
-use admin::{AdminCommand, CommandHandler, Operator, Reloaded, Target};
+use admin::{AdminCommand, CommandHandler, Operator, ReloadOutcome, Target};
 use anyhow::{anyhow, bail, ensure};
 use async_trait::async_trait;
 use serde_json::{Value, json};
@@ -38,7 +38,7 @@ impl Operator for Process {
         })
     }
 
-    fn reload(&self) -> Reloaded {
+    fn reload(&self) -> ReloadOutcome {
         self.read_again()
     }
 }

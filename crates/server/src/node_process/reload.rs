@@ -7,7 +7,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use admin::Reloaded;
+use admin::ReloadOutcome;
 use anyhow::{Context as _, bail};
 use tokio::runtime::Handle;
 use topology::World;
@@ -18,8 +18,8 @@ use crate::assembly::Component;
 
 impl Process {
     /// All of it; what is wrong with one part keeps no other from being taken.
-    pub(super) fn read_again(&self) -> Reloaded {
-        let mut reloaded = Reloaded::default();
+    pub(super) fn read_again(&self) -> ReloadOutcome {
+        let mut reloaded = ReloadOutcome::default();
         let mut note = |what: anyhow::Result<Vec<String>>| match what {
             Ok(taken) => reloaded.taken.extend(taken),
             Err(why) => reloaded.refused.push(format!("{why:#}").replace('\n', " ")),

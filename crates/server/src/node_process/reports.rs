@@ -5,7 +5,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use admin::console::{Cursor, Report, Silence};
+use admin::console::{Cursor, NoReport, Report};
 use mesh::{Channel, Mesh};
 use tasks::Tasks;
 use tokio::sync::Semaphore;
@@ -20,19 +20,19 @@ const ANSWERS_PER_TURN: usize = 16;
 const TURN: Duration = Duration::from_secs(1);
 
 /// Asks another node. The mesh proves who answers, and bounds the answer to one frame. Cancel safe.
-pub(super) async fn ask(mesh: &Mesh, peer: &NodeId, cursor: Cursor) -> Result<Report, Silence> {
+pub(super) async fn ask(mesh: &Mesh, peer: &NodeId, cursor: Cursor) -> Result<Report, NoReport> {
     if !mesh.membership().borrow().is_alive(peer) {
-        return Err(Silence::Silent);
+        return Err(NoReport::Silent);
     }
     if mesh.lacks(peer, Feature::Reports) {
-        return Err(Silence::Older);
+        return Err(NoReport::Older);
     }
     let asked = async {
         let mut channel = mesh.open(peer, Purpose::Report).await.ok()?;
         channel.send(serde_json::to_vec(&cursor).ok()?.into()).await.ok()?;
         serde_json::from_slice(&channel.recv().await.ok()??).ok()
     };
-    asked.await.ok_or(Silence::Silent)
+    asked.await.ok_or(NoReport::Silent)
 }
 
 /// Answers other nodes for as long as the mesh runs.

@@ -3,7 +3,7 @@ mod console;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use admin::Reloaded;
+use admin::ReloadOutcome;
 use auth::{DevIssuer, StreamKey};
 use mesh::MeshCa;
 use serde_json::Value;
@@ -158,7 +158,7 @@ async fn a_reload_takes_what_may_change_and_refuses_the_rest_with_the_reason() {
     folder.write("nodes.toml", &EDGE.replace("7400", "7500"));
     folder.write("world.toml", &world("").replace("cores = 1", "cores = 2"));
     folder.issue("r1/edge/2");
-    let Reloaded { taken, refused } = reload();
+    let ReloadOutcome { taken, refused } = reload();
     assert!(taken.is_empty(), "{taken:?}");
     for (why, wanted) in refused.iter().zip([
         "not of r1/edge/1",
@@ -207,10 +207,10 @@ async fn the_certificate_that_clients_see_is_read_at_the_start_and_again_at_a_re
 
     let process = folder.started().await;
     issue();
-    let Reloaded { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload();
     assert!(refused.is_empty() && taken[1].contains("edge.pem: the next clients"), "{taken:?}");
     folder.write("edge.key.pem", "no key");
-    let Reloaded { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload();
     assert!(taken.len() == 4 && refused[0].contains("edge.pem: no private key"), "{refused:?}");
     process.end().await;
 }
@@ -231,7 +231,7 @@ async fn tenants_come_by_a_reload_and_do_not_move() {
     };
     let zone = context.world.zones[0].name.clone();
     more(&zone);
-    let Reloaded { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload();
     assert!(refused.is_empty() && taken.iter().any(|what| what.contains("tenants")), "{taken:?}");
     assert_eq!(context.world.tenancy(&new).unwrap().zone, context.world.zones[0].id);
     assert_ne!(digest(), before, "others are told that the world is another one");
@@ -260,7 +260,7 @@ async fn the_keys_of_identity_providers_are_read_again() {
     );
     let key = "{\"kty\":\"OKP\",\"crv\":\"Ed25519\",\"kid\":\"1\",\"x\":\"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo\"}";
     folder.write("id.json", &format!("{{\"keys\":[{key}]}}"));
-    let Reloaded { taken, refused } = process.reload();
+    let ReloadOutcome { taken, refused } = process.reload();
     assert!(
         refused.is_empty() && taken[2].ends_with("the keys of 1 identity providers"),
         "{taken:?} {refused:?}"

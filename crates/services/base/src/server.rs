@@ -10,7 +10,7 @@ use futures_util::stream::{self, StreamExt as _};
 use limits::{KeyedSemaphore, Permit};
 use mesh::{Channel, Receiver, Sender};
 use shard_client::calls::{self, Body, Chunks};
-use topology::{Serve, World};
+use topology::{ServeDecision, World};
 use wire::command::Refusal;
 use wire::service::CallHead;
 use wire::stream::CallFrame;
@@ -106,7 +106,7 @@ fn check_zone(
 ) -> Result<(), Refusal> {
     let is_allowed = world.zone_of(&head.tenant).is_some_and(|zone| {
         let may_ask = if peer.role == NodeRole::Edge {
-            world.edge_serves(peer.region, zone.id) == Serve::Yes
+            world.edge_serves(peer.region, zone.id) == ServeDecision::Yes
         } else {
             zone.regions.contains(&peer.region)
         };
